@@ -32,7 +32,7 @@ from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.events import Events
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
-from tests.soak.workloads.multi_statements import MultiStatements
+from tests.soak.workloads.multi_statements import MultiStatements, Pipelines
 from tests.soak.workloads.odd_writes import OddWrites
 from tests.soak.workloads.overload import Overload
 from tests.soak.workloads.own_writes import OwnWrites
@@ -60,6 +60,7 @@ WORKLOADS = (
     Transfers,
     Orm,
     MultiStatements,
+    Pipelines,
     Calls,
     Batches,
     Reports,

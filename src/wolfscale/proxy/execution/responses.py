@@ -121,15 +121,31 @@ class Responses:
                 raise PasswordExpired
         elif due.decline is not None and may_decline and not (sent or once):
             return False
-        if (response := exchange.accept(data)) is not None:
-            with _unless_too_late(sent=sent):
-                await self._apply(response, due)
-        if error is not None and self._connections.phase is Phase.STOPPED and is_interruption(error):
-            data = _with_reason(data, error)
+        with _unless_too_late(sent=sent):
+            data = await self._accept(data, due, error)
         await self._send(request.on_response(connection, data))
         if error is None and self._is_released(connection, statement):
             self._connections.phase = Phase.RELEASED
         return True
+
+    async def settle(self, data: bytes | bytearray, due: Consequences) -> bytes | bytearray:
+        """Apply the exchange's response, which has one packet and stands, and return what the client gets.
+
+        Raises: see `Executor.execute`.
+        """
+        exchange = self._exchange
+        if (error := exchange.connection.tracker.error) is not None:
+            await self._report(exchange.connection, exchange.statement, exchange.sql, error)
+        return await self._accept(data, due, error)
+
+    async def _accept(
+        self, data: bytes | bytearray, due: Consequences, error: ServerError | None
+    ) -> bytes | bytearray:
+        if (response := self._exchange.accept(data)) is not None:
+            await self._apply(response, due)
+        if error is not None and self._connections.phase is Phase.STOPPED and is_interruption(error):
+            return _with_reason(data, error)
+        return data
 
     async def _report(
         self, connection: BackendConnection, statement: Statement, sql: bytes, error: ServerError

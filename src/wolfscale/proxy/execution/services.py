@@ -44,6 +44,9 @@ class Recovery(Protocol):
     ) -> bool:
         """Respond for a leader whose connection broke; return False if the statement can run again."""
 
+    async def has_committed_nothing(self, writer: BackendConnection) -> bool:
+        """Return whether the log proves that the tagged DML of a lost connection has committed nothing."""
+
     async def give_up(self, statement: Statement, error: Exception) -> NoReturn:
         """Raise the error for a lost statement that is neither retried nor looked up in the log."""
 

@@ -1,8 +1,8 @@
-"""These rules say which multi-statement queries run one statement at a time, so that they can be replayed.
+"""These rules say which multi-statement queries are divided, so that they can be replayed.
 
-A server that is lost in a whole query leaves no sign of how far it came. Sent alone, each statement has its
-own step in the record, its own generated id, and its own remedy for a lost response. That costs a round trip
-for each, so a query stays whole if no replay could follow.
+Each statement then has its own step in the record, its own generated id, and its own remedy for a lost
+response. Consecutive DML still goes to the leader in one piece (`session.batches`). Any other statement costs
+a round trip, so a query stays whole if no replay could follow.
 """
 
 import re

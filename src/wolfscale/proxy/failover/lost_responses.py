@@ -140,6 +140,14 @@ class LostResponses:
             raise ClientGone from lost
         return True
 
+    async def has_committed_nothing(self, writer: BackendConnection) -> bool:
+        """Return whether the log proves that the tagged DML of a lost connection has committed nothing."""
+        tag = writer.tag if writer.needs_markers else b""
+        try:
+            return await self._find(writer, is_ddl=False, tag=tag) is None
+        except Undecidable:
+            return False
+
     def _cannot_commit(self, writer: BackendConnection, statement: Statement) -> bool:
         """Return whether a statement is DML that has run without autocommit.
 

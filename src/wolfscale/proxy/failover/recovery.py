@@ -77,6 +77,10 @@ class StatementRecovery:
                 return has_responded
         return await self.give_up(statement, error)
 
+    async def has_committed_nothing(self, writer: BackendConnection) -> bool:
+        """Return whether the log proves that the tagged DML of a lost connection has committed nothing."""
+        return await self._lost_responses.has_committed_nothing(writer)
+
     async def give_up(self, statement: Statement, error: Exception) -> NoReturn:
         """Raise the error for a lost statement that is neither retried nor looked up in the log."""
         self._connections.check_alive()

@@ -27,6 +27,7 @@ from wolfscale.proxy.execution.statement_tags import tag_to_prepare, tag_to_run
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps, Until
 from wolfscale.proxy.failover.commit_markers import begin_commit, marking
 from wolfscale.proxy.failover.divided_queries import may_divide
+from wolfscale.proxy.relay.batch_rules import Admission, Member, is_plain_change, may_return_rows, takes_batch
 from wolfscale.proxy.relay.cached_route import CachedRoute, cached_route_for
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
@@ -87,10 +88,13 @@ class FastPath(ResponsePath):
 
     def take_over(self) -> None:
         """Take the session over from its task, and look up what only the task can change."""
-        context, settings = self._context, self._context.settings
         self.connection = self._cached_route = self._pending = self.step = None
         self._is_killed = False
         self.exchange.lost_servers.end()  # The task may have responded without a server.
+        self._look_up()
+
+    def _look_up(self) -> None:
+        context, settings = self._context, self._context.settings
         self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
         self._digests: Digests | None = (
@@ -126,6 +130,46 @@ class FastPath(ResponsePath):
             self.data = b""
             return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else FALL_BACK
         return self._ping() if code == _PING and len(data) == 5 else FALL_BACK
+
+    def may_begin_batch(self) -> bool:
+        """Return whether the session is ready for a batch. `member` must not be called otherwise."""
+        if not takes_batch(self._context) or self._context.connections.waits.is_interrupted:
+            return False
+        self._look_up()
+        return True
+
+    def begins_batch(self, first: bytes, second: bytes) -> bool:
+        """Return whether two pipelined payloads begin a batch, which the session's task sends."""
+        admitted: dict[int, Admission | None] = {}
+        return self.may_begin_batch() and all(self.member(each, admitted) for each in (first, second))
+
+    def member(self, payload: bytes, admitted: dict[int, Admission | None]) -> Member | None:
+        """Return a command as a member of a batch, or None if it must be sent alone.
+
+        Args:
+            payload: the command.
+            admitted: the verdicts on the batch's earlier statements by their ids, to which this call adds.
+        """
+        prepared, statement, sql = None, None, payload[1:]
+        if payload[0] == _QUERY and self._digests is not None:
+            statement = self._digests.find(sql)
+        elif payload[0] == _STMT_EXECUTE:
+            prepared = self._prepared.relayable.get(payload[1:5])
+            if prepared is not None and prepared.schema == self._schema:
+                statement, sql = prepared.statement, prepared.sql
+        if statement is None or may_return_rows(sql):
+            return None
+        if id(statement) not in admitted:
+            is_ready = is_plain_change(statement) and self._connection_for(statement) is not None
+            examined = self._context.journal.hidden.examined
+            admitted[id(statement)] = Admission(self._meter.route, examined) if is_ready else None
+        admission = admitted[id(statement)]
+        return admission and Member(payload, statement, sql, admission, prepared)
+
+    def has_live_writer(self) -> bool:
+        """Return whether the leader has kept the session's connection open."""
+        writer = self._context.connections.writer
+        return writer is not None and writer.is_alive()
 
     def advance(self, failure: Exception | None = None) -> Verdict:
         """Continue after a step with its failure, if any; return STEP, SEND or FALL_BACK."""

@@ -316,6 +316,9 @@ class RelayedSession:
                 return
             if len(data) < end:
                 break
+            if len(data) > end + 4 and self._begins_batch(data, end):
+                self._arrive(Arrival.COMMAND)
+                return
             self._command, self._inbound = data[:end], data[end:]
             if not self._start(self._fast_path.request(self._command)):
                 return
@@ -323,6 +326,15 @@ class RelayedSession:
             self._arrive(Arrival.GONE)
         elif not self._listening:
             self._listen()
+
+    def _begins_batch(self, data: bytes, second: int) -> bool:
+        """Return whether the first two buffered commands begin a batch, given the offset of the second."""
+        end = second + 4 + read_header(data, second)[0]
+        return (
+            4 < second < end - 4
+            and end <= len(data)
+            and self._fast_path.begins_batch(data[4:second], data[second + 4 : end])
+        )
 
     def _start(self, verdict: Verdict) -> bool:
         """Execute the verdict on the current command, and return whether the next one may follow now."""

@@ -27,6 +27,7 @@ from wolfscale.proxy.session.admin.activity import Activity
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.process_lists import ProcessLists
 from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
+from wolfscale.proxy.session.batches import Batches
 from wolfscale.proxy.session.commands import Commands
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
@@ -76,6 +77,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
         replay: the object that restores the open transaction on a new leader.
         prepared: the prepared statements of the binary protocol.
         fast_path: the object that makes the relay's decisions.
+        batches: the sender of DML that goes to the leader together.
         relayed: the session's state in the relay; None if the relay cannot use the client's stream.
         commands: the dispatcher for the client's commands.
         process_lists: the handler for SHOW PROCESSLIST and related statements.
@@ -87,6 +89,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
     replay: TransactionReplay
     prepared: PreparedStatements
     fast_path: FastPath
+    batches: Batches
     relayed: RelayedSession | None
     commands: Commands
     process_lists: ProcessLists
@@ -152,11 +155,13 @@ def assemble(
         backends=backends,
         statistics=statistics,
     )
+    batches = Batches(client, runner, replay, fast_path)
     queries = QueryHandler(
         client,
         credentials.client_capabilities,
         session_id=session_id,
         executor=executor,
+        batches=batches,
         context=context,
         prepared=prepared,
         proxy_responses=proxy_responses,
@@ -191,6 +196,7 @@ def assemble(
         replay=replay,
         prepared=prepared,
         fast_path=fast_path,
+        batches=batches,
         relayed=relayed,
         commands=commands,
         process_lists=process_lists,

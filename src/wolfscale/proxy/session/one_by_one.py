@@ -1,7 +1,8 @@
 """This module runs a multi-statement query one statement at a time, classifying each just before it runs.
 
 So one statement can prepare SQL from a variable that an earlier one has assigned, and a transaction can be
-replayed (`failover.divided_queries`). The client gets the results as if the query had been sent whole.
+replayed (`failover.divided_queries`). Consecutive DML of a transaction stays together (`batches`). The client
+gets the results as if the query had been sent whole.
 """
 
 from collections import deque
@@ -31,6 +32,7 @@ from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.long_statements import MAX_EXPRESSION_BYTES, ExpressionTooLong
+from wolfscale.proxy.session.batches import Batches
 from wolfscale.proxy.sql.splitting import statement_texts
 
 _HEADER = 4
@@ -93,7 +95,7 @@ class JoinedResults(trio.abc.Stream):
     @property
     def failed(self) -> bool:
         """Return whether the completed response to the current command ends with an error."""
-        return self._held[_HEADER] == ERROR_HEADER
+        return len(self._held) > _HEADER and self._held[_HEADER] == ERROR_HEADER
 
     async def end_response(self) -> None:
         """Send the last packet of a command's response, with MORE_RESULTS_EXISTS if another follows."""
@@ -163,14 +165,16 @@ async def run_texts(
     texts: Sequence[bytes],
     context: SessionContext,
     run: Callable[[bytes], Awaitable[bool]],
+    batches: Batches | None = None,
 ) -> None:
-    """Run the statements of a multi-statement query one at a time, until one fails.
+    """Run the statements of a multi-statement query in turn, until one fails.
 
     Args:
         client: the stream that gets the results.
         texts: the statements, as the session's current lexer mode splits them.
         context: the session's context.
         run: a function that runs one statement and responds; it returns false if the session then ends.
+        batches: the means to send consecutive DML together; None if each statement must be sent alone.
 
     Raises:
         ProxyError, ServerError: a statement has failed, and the caller must send the client this error.
@@ -179,11 +183,20 @@ async def run_texts(
     read_in = settings.mode, settings.character_set
     joined = JoinedResults(client.stream, client.next_sequence)
     client.stream = joined
+    is_alone = False
     try:
         while statements:
-            statement = statements.popleft()
-            joined.more = bool(statements)
-            joined.more &= await run(statement) and not joined.failed
+            answered = 0
+            if batches is not None and not is_alone:
+                answered, is_alone = await batches.run_first(statements, joined.end_response)
+            if answered:
+                for _ in range(answered):
+                    statements.popleft()
+                joined.more = bool(statements) and not joined.failed
+            else:
+                statement, is_alone = statements.popleft(), False
+                joined.more = bool(statements)
+                joined.more &= await run(statement) and not joined.failed
             await joined.end_response()
             if not joined.more:
                 break

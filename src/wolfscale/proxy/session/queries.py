@@ -68,6 +68,7 @@ from wolfscale.proxy.session.admin.statement_list import (
     statement_values,
     visible_statements,
 )
+from wolfscale.proxy.session.batches import Batches
 from wolfscale.proxy.session.ids import with_session_id
 from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one, run_texts, texts_of
 from wolfscale.proxy.session.own_results import own_result
@@ -93,6 +94,7 @@ class QueryHandler:
         *,
         session_id: int,
         executor: Executor,
+        batches: Batches,
         context: SessionContext,
         prepared: PreparedStatements,
         proxy_responses: ProxyResponses,
@@ -106,6 +108,7 @@ class QueryHandler:
         self._capabilities = client_capabilities
         self._session_id = session_id
         self._executor = executor
+        self._batches = batches
         self._context = context
         self._prepared = prepared
         self._proxy_responses = proxy_responses
@@ -269,7 +272,7 @@ class QueryHandler:
         # A read sees the query's earlier writes at every consistency level.
         hint, context.consistency.hint = context.consistency.hint, Level.LEADER
         try:
-            await run_texts(self._client, texts, context, self._run_one)
+            await run_texts(self._client, texts, context, self._run_one, self._batches)
         finally:
             context.consistency.hint = hint
             context.meter.note_divided(query)

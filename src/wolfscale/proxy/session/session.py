@@ -5,6 +5,7 @@ bench/RESULTS.md has the memory that an idle session takes.
 
 import contextlib
 import time
+from functools import cached_property
 
 import trio
 
@@ -48,6 +49,7 @@ from wolfscale.proxy.session.draining import (
     is_pool_check,
 )
 from wolfscale.proxy.session.idle import Lifetime
+from wolfscale.proxy.session.pipelines import Pipeline
 from wolfscale.proxy.session.stalls import Stalls
 from wolfscale.proxy.split.leader_locks import take_deferred_locks
 from wolfscale.proxy.state.transaction.states import Split
@@ -90,6 +92,7 @@ class Session:
         self._fast_path = parts.fast_path
         self._process_lists = parts.process_lists
         self._commands = parts.commands
+        self._batches = parts.batches
         self.interruption = parts.interruption
         self._activity = parts.activity
         self._release = ConnectionRelease(parts.context, parts.prepared)
@@ -109,6 +112,10 @@ class Session:
             end=self._departure.end_idle,
         )
         client.packets.max_payload_bytes = HEAD_BYTES
+
+    @cached_property
+    def _pipeline(self) -> Pipeline:
+        return Pipeline(self._client, self._context, self._batches, self._activity.begin)
 
     async def run(self) -> None:
         """Serve the client until it leaves. Nothing that the client or a server does raises an exception."""
@@ -164,7 +171,9 @@ class Session:
                     ):
                         raise ProxyStopping
                     self._activity.begin(command)
-                    await self._commands.run(command)
+                    alone = await self._pipeline.run(command) if self._client.buffered_bytes else command
+                    if alone is not None:
+                        await self._commands.run(alone)
                     self._context.meter.end(time.monotonic())
                     if self.connections.phase is Phase.RELEASED:
                         return False
@@ -433,7 +442,15 @@ class Session:
         """Send an error that no server's response holds. Each goes through here, and so is recorded."""
         self._record_error(errno, sqlstate)
         self._context.meter.end(time.monotonic(), errno)
-        await self._client.write(build_error(errno, sqlstate, message))
+        error = build_error(errno, sqlstate, message)
+        await self._client.write(error)
+        failed, self._pipeline.failed = self._pipeline.failed, []
+        for member in failed:
+            self._activity.begin(member.payload)
+            self._context.meter.begin(member.statement.digest, self._journal.schema, time.monotonic())
+            self._record_error(errno, sqlstate)
+            self._context.meter.end(time.monotonic(), errno)
+            await self._client.write(error, sequence=1)
 
     def _record_error(self, errno: int, sqlstate: str) -> None:
         payload, digest, settings = self._activity.payload, self._context.meter.digest, self._context.settings
