@@ -6,8 +6,12 @@ its own step in the record, and after a failover the batch goes on where the cli
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from time import monotonic
 
+import trio
+
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.buffer import lenenc_at
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import CLOSING_ERRORS, Errno
@@ -24,10 +28,13 @@ from wolfscale.proxy.execution.services import Replay
 from wolfscale.proxy.relay.batch_rules import Admission, Member
 from wolfscale.proxy.relay.deferred import DeferredResponses
 from wolfscale.proxy.relay.fast_path import FastPath
+from wolfscale.proxy.relay.relay import CHUNK_BYTES
 from wolfscale.proxy.state.transaction.response import MAY_ROLL_BACK
 
 MAX_STATEMENTS = 1024
 """A batch has at most this many statements, since no other session runs while it is put together."""
+GATHER_SECONDS, GATHER_RESPONSES = 0.001, 32
+"""While more responses than this are due, they gather so long. A wake-up costs more than a response."""
 
 _QUERY = bytes((Command.QUERY,))
 _MORE = int(Status.MORE_RESULTS_EXISTS)
@@ -168,6 +175,9 @@ class Batch:
         while True:
             if (payload := packets.read_nowait()) is None:
                 await self._flush()
+                if self._due > GATHER_RESPONSES:
+                    await trio.sleep(GATHER_SECONDS)
+                    packets.unread(packets.take_buffered() + arrived(packets))
                 payload = await self._context.keepalive.while_away(packets.read(), self._writer)
             if not payload.startswith(_PROGRESS):
                 return payload
@@ -309,6 +319,16 @@ class Batches:
         batch = self.of(members, on_waiting=on_waiting)
         await batch.run(packet(query_of(members), 0))
         return batch.answered, batch.answered < len(members)
+
+
+def arrived(packets: PacketStream) -> bytes:
+    """Return about a chunk of what a stream's socket has now. The stream's next read meets any error."""
+    assert isinstance(packets.stream, NonblockingStream)
+    data = bytearray()
+    with suppress(OSError):
+        while len(data) < CHUNK_BYTES and (piece := packets.stream.socket.recv(CHUNK_BYTES)):
+            data += piece
+    return bytes(data)
 
 
 def query_of(members: Sequence[Member]) -> bytes:

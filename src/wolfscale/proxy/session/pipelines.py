@@ -4,7 +4,6 @@ Those that qualify go to the leader together (`batches`). All others wait for th
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.binlog.statement_tag import tagged
@@ -15,8 +14,8 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.relay.batch_rules import Admission, Member, pipeline_tag
-from wolfscale.proxy.relay.relay import CHUNK_BYTES, MAX_COMMAND_BYTES
-from wolfscale.proxy.session.batches import MAX_STATEMENTS, Batches
+from wolfscale.proxy.relay.relay import MAX_COMMAND_BYTES
+from wolfscale.proxy.session.batches import MAX_STATEMENTS, Batches, arrived
 
 MAX_BYTES = 128 << 10
 """The buffers on the way to the server take this much, even while it waits for its responses to be read."""
@@ -87,7 +86,9 @@ class Pipeline:
             members.append(member)
             packets.append(data)
             start = end
-            while (end := _end_of_command(buffered, start)) > len(buffered) and (more := self._more()):
+            while (end := _end_of_command(buffered, start)) > len(buffered) and (
+                more := arrived(self._client)
+            ):
                 buffered, start = buffered[start:] + more, 0
             if not start < end <= len(buffered):
                 break
@@ -111,13 +112,6 @@ class Pipeline:
         data = executed_in_place(packet(member.payload, 0), prepared, writer)
         member.types = prepared.types
         return data
-
-    def _more(self) -> bytes:
-        """Return what else has arrived from the client, without a wait. Its next read meets any error."""
-        assert isinstance(self._client.stream, NonblockingStream)
-        with suppress(OSError):
-            return self._client.stream.socket.recv(CHUNK_BYTES)
-        return b""
 
 
 def _end_of_command(data: bytes, start: int) -> int:
