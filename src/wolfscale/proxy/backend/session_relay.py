@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import Callable
 from functools import partial
 from select import EPOLLIN, EPOLLOUT
+from time import monotonic
 
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.net.channels import Channel
@@ -26,6 +27,12 @@ from wolfscale.proxy.cluster.view import Views
 
 CHUNK_BYTES = 64 * 1024
 """The relay receives this much at a time, so a TLS record (at most 16 KiB) is never left partly read."""
+TRICKLE_PIECES, TRICKLE_BYTES, GATHER_SECONDS = 8, 8192, 0.001
+"""After so many pieces without a command, MariaDB is not read for a moment if the last one was short.
+
+It sends each response of a batch by itself, and each piece costs both proxies more than its statement costs
+the server.
+"""
 
 
 async def relay_session(
@@ -138,6 +145,8 @@ class _Session:
         self._held = b""
         """These bytes of the peer wait at the gate, and the peer is not read meanwhile."""
         self._has_ended = False
+        self._pieces = 0
+        """MariaDB has sent this many pieces since the peer's last one."""
         self._changes = Changes()
         self._ends = first, second = (
             _End(peer, confirm, is_database=False),
@@ -178,6 +187,7 @@ class _Session:
 
     def _leave(self) -> None:
         """Unregister both sockets from the event loop, which must happen before they are closed."""
+        self._has_ended = True
         for end in self._ends:
             self._loop.forget(end.descriptor)
 
@@ -206,6 +216,11 @@ class _Session:
             self._on_eof(end)
             return
         other = end.other
+        self._pieces = pieces = self._pieces + 1 if end.is_database else 0
+        if pieces > TRICKLE_PIECES and len(data) < TRICKLE_BYTES:
+            end.sends = False
+            self._watch(end)
+            self._loop.call_at(monotonic() + GATHER_SECONDS, self._on_gathered)
         if (convert := other.convert) is not None:
             if (converted := convert(data)) is None:
                 self._held, end.sends = data, False
@@ -220,6 +235,12 @@ class _Session:
         if sent < len(data):
             other.unsent = data[sent:]
             self._flush(other)
+
+    def _on_gathered(self) -> None:
+        if not self._has_ended:
+            database = self._ends[1]
+            database.sends = True
+            self._watch(database)
 
     def _resume(self, end: _End) -> None:
         """Serve an end that has pending bytes, and may be ready in either direction."""
@@ -255,5 +276,4 @@ class _Session:
 
     def _end(self) -> None:
         self._leave()
-        self._has_ended = True
         self._changes.notify()
