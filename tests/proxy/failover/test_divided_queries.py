@@ -58,7 +58,8 @@ async def test_transaction_ends_as_without_a_failover(
 async def test_query_in_flight_gets_the_packets_of_a_whole_one(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, at: str, arrived: bool
 ) -> None:
-    query = f"\x03BEGIN; DELETE FROM n WHERE id = 2; {INSERTS}; {APPEND}; "
+    # DO ends the batch. An INSERT in it would use up an id on this server, which leads the next term too.
+    query = f"\x03BEGIN; DELETE FROM n WHERE id = 2; DELETE FROM n WHERE id = 9; DO 1; {INSERTS}; {APPEND}; "
     query += "SELECT * FROM n; COMMIT; SELECT v FROM n"
     async with cluster(servers, limits=NO_REPLAY) as proxy, raw_client(proxy, CLIENT) as client:
         await fill(proxy)

@@ -14,9 +14,10 @@ from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
 from tests.support.proxy.replays import errno_of, fail_over, run
 from tests.support.waiting import TIMEOUT, until
-from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.constants import Capability, ColumnType
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_ok
+from wolfscale.proxy import audit_trail
 
 pytestmark = pytest.mark.mariadb
 
@@ -152,8 +153,9 @@ async def test_batch_takes_one_round_trip_and_is_replayed_with_its_ids(
         await run(client, "COMMIT")
         ids = [parse_ok(each, client.connection.capabilities).last_insert_id for each in packets]
         assert content(proxy)[3:] == tuple(zip(ids, map(str, range(500)), strict=True))
-        calls = {row.text: row.calls for row in (await proxy.statements(None, 0, None)).statements}
-        assert max(calls.values()) >= (1 if form == "query" else 500)
+        rows = (await proxy.statements(None, 0, None)).statements
+        # `begin` has run the statement once.
+        assert sum(row.calls for row in rows if row.text.upper().startswith("INSERT")) == 1 + len(commands)
         assert proxy.listener.statistics.transactions_replayed == 1
 
 
@@ -263,8 +265,10 @@ async def test_non_transactional_table_in_a_lost_batch_is_not_changed_twice(
         commands = await commands_of(
             client, "prepared", [(APPEND, 1), *[("INSERT INTO audit VALUES (?)", 1)] * 2]
         )
+        recorded = []
+        monkeypatch.setattr(audit_trail, "command_failed", lambda *facts, **_: recorded.append(facts[2]))
         leader.die_after(0)
-        assert list(map(errno_of, await exchange(client, commands))) == [1213] * 3
+        assert list(map(errno_of, await exchange(client, commands))) == [1213] * 3 == recorded
         await run(client, "COMMIT")
         assert (len(content(proxy)), servers.primary.execute("SELECT * FROM demo.audit")) == (3, ((1,), (1,)))
 
@@ -319,3 +323,26 @@ async def test_pipeline_larger_than_all_buffers_ends(servers: Pair) -> None:
         assert not any(map(errno_of, await responses(client, commands)))
         await run(client, "COMMIT")
         assert len(content(proxy)) == 4003
+
+
+@pytest.mark.parametrize("size", [0, 30, 1 << 60], ids=["dies at once", "dies midway", "dies afterwards"])
+async def test_executions_keep_their_parameter_types_over_a_failover(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, size: int
+) -> None:
+    async with distant(servers, monkeypatch) as (proxy, leader), raw_client(proxy, CLIENT) as client:
+        await fill(proxy)
+        await begin(client, "SET autocommit = 0")
+        statement = await client.prepare(KEYED)
+        await client.execute(statement, [b"10"])
+        as_number = execution(statement, [])  # A bitmap, the flag for types, the type and the value follow.
+        commands = [
+            *(execution(statement, [value], types=False) for value in (b"11", b"12", b"13")),
+            as_number + bytes((0, 1, ColumnType.TINY, 0, 14)),
+            as_number + bytes((0, 0, 15)),
+        ]
+        leader.die_after(size)
+        assert not any(map(errno_of, await exchange(client, commands)))
+        leader.die_after(1 << 60)
+        await fail_over(proxy)
+        await run(client, "COMMIT")
+        assert [key for key, _ in content(proxy)[3:]] == [10, 11, 12, 13, 14, 15]
