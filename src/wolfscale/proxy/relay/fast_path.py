@@ -164,7 +164,7 @@ class FastPath(ResponsePath):
             examined = self._context.journal.hidden.examined
             admitted[id(statement)] = Admission(self._meter.route, examined) if is_ready else None
         admission = admitted[id(statement)]
-        return admission and Member(payload, statement, sql, admission, prepared)
+        return None if admission is None else Member(payload, statement, sql, admission, prepared)
 
     def has_live_writer(self) -> bool:
         """Return whether the leader has kept the session's connection open."""
