@@ -395,6 +395,8 @@ In these cases, error 1180 means that the **outcome is unknown**:
 * The log cannot show the outcome of this kind of write, such as `CALL`, `CREATE OR REPLACE`,
   `CREATE TABLE ... SELECT`, or a `DROP` of several tables.
 * The leader stayed, and only the session's connection to it ended.
+* Pipelined writes followed a `BEGIN`, and the log does not rule out that they have committed one by
+  one, as they do after a deadlock. With `autocommit` off this cannot happen.
 * The data may hold a commit that the log lacks. That is so if the old or the new leader
   [kept doubtful data](troubleshooting.md#all-members-need-a-clone), or if no leader has good data
   within `write_wait_ms`.
