@@ -9,6 +9,7 @@ import trio
 from tests.facts.facts_on_one_server import applied, capturing_primary, column, following
 from tests.support import single_server
 from tests.support.single_server import fresh_node
+from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.mariadb.settings import Durability
 from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
@@ -125,6 +126,34 @@ async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cl
         assert isinstance(outcome, CloneNeeded)
         assert outcome.reason is CloneReason.UNSETTLED
         assert str(made) in str(outcome)
+
+
+async def test_fact_16_replica_checkpoints_a_statement_although_its_wait_is_interrupted() -> None:
+    async with capturing_primary() as (donor, primary), fresh_node() as node:
+        node.log = donor.log
+        await node.boot()
+        await primary.execute("CREATE TABLE app.made (id INT) ENGINE=Aria")
+        made, database = donor.log.newest(), node.database
+        reader = replica_position(database, node.log.find_sequence)
+        checkpointer = Checkpointer(database, node.store, node.ddl_marker, reader)
+        await checkpointer.before_non_transactional(made, 7)
+
+        async def interrupts() -> bool:
+            waiting = await database.value(
+                "SELECT MAX(id) FROM information_schema.processlist WHERE state LIKE '%MASTER_GTID_WAIT%'"
+            )
+            if waiting:
+                await database.sessions.kill_query(int(waiting))
+            return bool(waiting)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(checkpointer.after_non_transactional, made, 7)
+            for _ in range(3):
+                await until(interrupts)
+            assert node.store.current.unsettled is not None
+            async with following(node):
+                await applied(database, made)
+        assert (node.store.current.settled.gtid, node.store.current.unsettled) == (str(made), None)
 
 
 async def test_fact_16_ddl_marker_is_on_the_disk_before_the_statement_and_alone_says_clone() -> None:

@@ -12,6 +12,7 @@ import pytest
 import trio
 import trio.testing
 
+from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
@@ -32,6 +33,10 @@ class FakeDatabase:
         self.binlog_server_lock = SimpleNamespace(held=lambda **_: nullcontext())
         self.engine = BinlogPosition(file="binlog-000001.000001", offset=0)
         self.on_sync: Callable[[], None] = lambda: None
+        self.replica = SimpleNamespace(wait_applied=self._wait_applied)
+
+    async def _wait_applied(self, sequence: int) -> None:
+        await until(lambda: self.applied >= sequence, every=0.001)
 
     async def position(self) -> Gtid | None:
         await trio.lowlevel.checkpoint()

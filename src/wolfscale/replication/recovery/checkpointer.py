@@ -19,6 +19,8 @@ import trio
 from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
@@ -141,9 +143,21 @@ class Checkpointer:
             WritebackLost: the disk lost writes.
             OSError: the disk is full, or the record cannot be written.
         """
-        await self._wait_committed(gtid.sequence)
+        await self._wait_applied(gtid.sequence)
         # The position is exactly this group's, since nothing was sent after it.
-        await self._round(alone=CheckpointedPosition(gtid=str(gtid), index=index))
+        position = CheckpointedPosition(gtid=str(gtid), index=index)
+        async with self._lock:
+            await self._sync()
+            await self._store.update(settled=position, unsettled=None)
+            self._previous, self._previous_times = position, {}
+
+    async def _wait_applied(self, sequence: int) -> None:
+        while True:
+            try:
+                return await self._database.replica.wait_applied(sequence)
+            except ServerError as error:
+                if error.errno != Errno.QUERY_INTERRUPTED:  # `Database.set_position` interrupts such waits
+                    raise
 
     async def _wait_committed(self, sequence: int) -> None:
         pause = FIRST_POLL_SECONDS
@@ -154,10 +168,8 @@ class Checkpointer:
             await trio.sleep(pause)
             pause = min(1.3 * pause, LAST_POLL_SECONDS)
 
-    async def _round(self, *, at_once: bool = False, alone: CheckpointedPosition | None = None) -> None:
-        """Checkpoint the previous round's position, the current one (`at_once`), or a given group
-        (`alone`).
-        """
+    async def _round(self, *, at_once: bool) -> None:
+        """Checkpoint the previous round's position, or the current one (`at_once`)."""
         async with self._lock:
             liftable = self._ddl_marker.liftable()
             times = await self._times()
@@ -167,14 +179,11 @@ class Checkpointer:
             )
             if checkpointed is not None and _sequence(checkpointed) <= _sequence(self._store.current.settled):
                 checkpointed = None
-            if alone is None and checkpointed is None and liftable is None and position == self._previous:
+            if checkpointed is None and liftable is None and position == self._previous:
                 return
-            await self._database.flush_engine_logs()
             await self._sync()
             self._previous, self._previous_times = position, times
-            if alone is not None:
-                await self._store.update(settled=alone, unsettled=None)
-            elif checkpointed is not None:
+            if checkpointed is not None:
                 # A promoted replica may leave its mark behind; the group that it marked is checkpointed now.
                 left = {"unsettled": None} if checkpointed.binlog is not None else {}
                 await self._store.update(settled=checkpointed, **settled_times, **left)
@@ -189,7 +198,8 @@ class Checkpointer:
         return {"settled_at": at, "running_seconds": max(0.0, at - since)}
 
     async def _sync(self) -> None:
-        """Sync the data directory; after lost writes never retry, since a retry would falsely succeed."""
+        """Flush the engine logs and sync the data directory; after lost writes a sync falsely succeeds."""
+        await self._database.flush_engine_logs()
         directory = self._database.data_directory
         if self._lost is None:
             try:
