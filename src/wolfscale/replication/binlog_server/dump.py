@@ -359,12 +359,12 @@ class BinlogServerDump:
                 self._last_transactional = last.gtid
                 continue
             await self._flush()
-            before, self._last_transactional = self._last_transactional, None
-            if before is not None:
-                self._on_served(before)
+            if self._last_transactional is not None:
+                self._on_served(self._last_transactional)
             if last.is_statement:
                 await self._prepare(last)  # it may change the definitions that the mark describes
                 await self._examine(last)
+            before, self._last_transactional = self._last_transactional, None
             await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
                 if group.is_statement:
@@ -391,6 +391,7 @@ class BinlogServerDump:
         if not (group.transactional or tables.is_ready(group)):
             await self._flush()
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
+            self._last_transactional = None
         if may_change_settings(group):
             tables.on_new_settings()
 

@@ -31,7 +31,7 @@ class Preparation(Protocol):
         """Return whether a group may be sent without a call of `prepare`."""
 
     async def prepare(self, slices: Slices, previous: Gtid | None) -> None:
-        """Prepare the tables that a group's events change; all groups up to `previous` have been sent.
+        """Wait until the group `previous` is applied, and prepare the tables that the next one changes.
 
         Raises:
             ReplicaGone: the replica's server refused a statement, or is gone.

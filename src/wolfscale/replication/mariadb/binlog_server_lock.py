@@ -7,13 +7,15 @@ MariaDB, so any process can take it, it ends with its session, and a promotion c
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from functools import cache
 
 import trio
 
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.mariadb.lock_waits import LockHolder
 from wolfscale.replication.mariadb.server.process import Account
+
+_names: dict[str, str] = {}
+"""This has the lock's name for each password."""
 
 
 async def try_binlog_server_lock(connection: Connection, account: Account) -> bool:
@@ -22,8 +24,7 @@ async def try_binlog_server_lock(connection: Connection, account: Account) -> bo
     Raises:
         ServerError, ConnectionLost: the query failed.
     """
-    name = await trio.to_thread.run_sync(_name, account.password)
-    return (await connection.query(f"SELECT GET_LOCK('{name}', 1)")).value == "1"
+    return (await connection.query(f"SELECT GET_LOCK('{await _name(account)}', 1)")).value == "1"
 
 
 class BinlogServerLock:
@@ -62,7 +63,7 @@ class BinlogServerLock:
         """Return the session that has the lock, if the node waits for it."""
         if not self._waiters:
             return []
-        name = await trio.to_thread.run_sync(_name, self._account.password)
+        name = await _name(self._account)
         async with self._session() as connection:
             # The node's own session may have just got the lock, and then none waits in the server.
             found = await connection.query(
@@ -76,9 +77,12 @@ class BinlogServerLock:
         ]
 
 
-@cache
-def _name(password: str) -> str:
+async def _name(account: Account) -> str:
     """Return a name that clients cannot guess; the hash is slow, since the process list shows it."""
-    return (
-        "wolfscale feed " + hashlib.pbkdf2_hmac("sha256", password.encode(), b"feed lock", 50_000, 16).hex()
-    )
+    password = account.password
+    if password not in _names:
+        digest = await trio.to_thread.run_sync(
+            hashlib.pbkdf2_hmac, "sha256", password.encode(), b"feed lock", 50_000, 16
+        )
+        _names[password] = "wolfscale feed " + digest.hex()
+    return _names[password]

@@ -75,7 +75,9 @@ class UnsafeDdl:
             return
         query = parse_query(event[:-CHECKSUM_BYTES])
         try:
-            if alter := await trio.to_thread.run_sync(_parse_alter, query):
+            if b"ALTER" in query.sql.upper() and (
+                alter := await trio.to_thread.run_sync(_parse_alter, query)
+            ):
                 if reason := await self._why_unsafe(alter, gtid, previous):
                     await self._report(alter.table, reason, gtid)
             elif reason := why_incomplete(query, has_rows=not flags & GroupFlag.STANDALONE):
@@ -123,8 +125,6 @@ class UnsafeDdl:
 
 def _parse_alter(query: Query) -> _Alter | None:
     """Return a statement that is an ALTER TABLE; as in a proxy, each character is one byte of UTF-8."""
-    if b"ALTER" not in query.sql.upper():
-        return None
     text = decode_sql(query.sql.decode(query.codec, "replace").encode())
     tokens = without_settings(tokenize(text, query.mode).tokens)
     if (change := parse_alteration(text, tokens)) is None:
