@@ -7,7 +7,14 @@ from wolfscale.mysql.binlog.events import parse_query, thread_of_group
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, check_checksum
 from wolfscale.mysql.binlog.selection import whole_events
-from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, is_dummy, read_alter
+from wolfscale.mysql.binlog.two_phase_alter import (
+    Execution,
+    Phase,
+    build_phase,
+    is_dummy,
+    is_start_alter,
+    read_alter,
+)
 
 GTID = Gtid(domain=0, server_id=3, sequence=70)
 FLAGS, SQL_MODE, TIME_ZONE, MICROSECONDS = 0, 1, 5, 128
@@ -42,6 +49,8 @@ def test_phase_is_read_back_and_becomes_a_plain_group_with_the_same_lengths(phas
     for event in events:
         check_checksum(event)
     assert read_alter([alter.in_one_phase]) is None
+    assert is_start_alter([group]) is (phase is Phase.START)
+    assert not is_start_alter([alter.in_one_phase])
     sql = parse_query(events[1], end=len(events[1]) - CHECKSUM_BYTES).sql.encode()
     if phase is Phase.COMMIT:
         assert (sql, thread_of_group(alter.in_one_phase)) == (execution.sql, execution.thread_id)
@@ -64,4 +73,5 @@ def test_damaged_group_is_read_without_an_exception_and_keeps_its_length(phase, 
         group[data.draw(st.integers(0, len(group) - 1))] = data.draw(st.integers(0, 255))
     damaged = bytes(group[: data.draw(st.sampled_from([len(group), len(group) // 2, 0]))])
     alter = read_alter([damaged])
+    assert is_start_alter([damaged]) or alter is None or alter.phase is not Phase.START
     assert alter is None or len(alter.in_one_phase) == len(damaged)

@@ -106,6 +106,14 @@ def read_alter(slices: Slices) -> LoggedAlter | None:
         return None
 
 
+def is_start_alter(slices: Slices) -> bool:
+    """Return whether a group is a START ALTER, by its Gtid event alone."""
+    try:
+        return _phase_of(next(whole_events(slices), b"")) == Phase.START
+    except BinlogError, RemoteProtocolError:
+        return False
+
+
 def _phase_of(gtid: bytes) -> int:
     if parse_header(gtid).type != EventType.GTID:
         return 0

@@ -26,6 +26,7 @@ from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.mysql.binlog.rows import main_table
+from wolfscale.mysql.binlog.two_phase_alter import is_start_alter
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.capture.throttler import Throttler
 from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory
@@ -267,7 +268,10 @@ class Gate:
         self._statistics.held_seconds += trio.current_time() - began
 
     def _needs_sync(self, last: GroupSlice) -> bool:
-        return self._sync is not None and is_statement(last.flags2) and last.gtid != self._synced
+        if self._sync is None or not is_statement(last.flags2) or last.gtid == self._synced:
+            return False
+        # A START ALTER has changed nothing, and its COMMIT ALTER waits for a sync of its own.
+        return last.number > 0 or not is_start_alter([last.data])
 
     def _pass(self) -> int:
         """Count the groups that may pass the gate now, and return the number of pieces that pass."""
