@@ -33,6 +33,10 @@ async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_checkpointe
         await _wait_recorded(rig, "s", 11)
         await rig.on_leader("RENAME TABLE demo.s TO demo.renamed")
         await _wait_recorded(rig, "renamed", 11)
+        await rig.on_leader("CREATE TABLE demo.copy LIKE demo.renamed", "DO NEXTVAL(demo.copy)")
+        await _wait_recorded(rig, "copy", 11)
+        await rig.on_leader("CREATE OR REPLACE TABLE demo.copy (i INT)")
+        await _wait_recorded(rig, "copy", None)
 
 
 async def test_row_is_deleted_when_its_sequence_is_gone():

@@ -15,6 +15,7 @@ import trio
 
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
+from wolfscale.mysql.binlog.events import MAX_STATEMENT_BYTES
 from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.changed_tables import TableName
@@ -120,12 +121,17 @@ class SequenceMarks:
     def events_before(self, first: GroupSlice) -> bytes:
         """Return the events with the marks for the group that the log gets next, if it has any."""
         if first.end is not None and not first.end.transactional and (statement := first.end.statement):
+            text = statement.sql.upper()
+            # Every commit waits while a name is read, so a plain CREATE TABLE adds none.
+            is_cut = len(statement.sql.encode()) >= MAX_STATEMENT_BYTES
+            may_add = is_cut or any(word in text for word in ("SEQUENCE", "LIKE", "RENAME"))
             for name, mark in marks_after(statement, self._marks).items():
-                self.names[name] = False
+                if may_add or name in self.names or name in self._marks:
+                    self.names[name] = False
                 if mark != self._marks.get(name):
                     self._set(name, mark)
             # The text may be in a character set in which its names cannot be read.
-            self._needs_listing |= "SEQUENCE" in statement.sql.upper()
+            self._needs_listing |= "SEQUENCE" in text
             self._changes.notify()
         return marks_events(self._unstored, parse_header(first.data).timestamp) if self._unstored else b""
 
