@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.standing_marks import (
     FEW_STATEMENTS,
@@ -36,6 +37,7 @@ class _Node:
         term: int = 1,
         finished: bool = False,
         is_program: bool = False,
+        tables: object = None,
     ) -> None:
         await trio.sleep(0.001)
         if name == "intent_end" and term == self.hanging_term:
@@ -76,6 +78,40 @@ async def test_burst_has_one_mark_that_is_renewed_now_and_then() -> None:
         assert node.asked.count("intent_begin") <= bursts + 1
         assert node.asked.count("intent_begin") >= bursts / 2
         await trio.sleep(2 * STANDING_SECONDS + 0.01)
+        assert node.open == {(1, 7): 0}
+
+
+@pytest.mark.parametrize("is_program", [False, True])
+async def test_statement_on_another_table_waits_only_for_the_end_of_a_programs_mark(is_program: bool) -> None:
+    async with running() as (node, marks):
+        await marks.begin(7, 1, is_program=is_program)
+        await marks.end(7, 1, finished=True)
+        await marks.begin(7, 1, frozenset({TableName("shop", "t")}))
+        assert node.asked == ["intent_begin", *["intent_end"] * is_program, "intent_begin"]
+        await trio.sleep(3 * STANDING_SECONDS)
+        assert node.open == {(1, 7): 1}
+        await marks.end(7, 1, finished=True)
+        await trio.sleep(3 * STANDING_SECONDS)
+        assert node.open == {(1, 7): 0}
+
+
+async def test_no_earlier_mark_makes_a_statement_count_as_a_program() -> None:
+    async with running() as (node, marks):
+        await _statement(node, marks, 7, 0)
+        await marks.begin(7, 1, is_program=True)
+        await marks.end(7, 1, finished=True)
+        await marks.begin(7, 1)
+        assert node.asked[-3:] == ["intent_end", "intent_end", "intent_begin"]
+
+
+async def test_mark_ends_although_its_successor_was_not_written() -> None:
+    async with running() as (node, marks):
+        await _statement(node, marks, 7, 0)
+        node.is_there = False
+        with pytest.raises(ControlLost):
+            await marks.begin(7, 1, frozenset({TableName("shop", "t")}))
+        node.is_there = True
+        await trio.sleep(3 * STANDING_SECONDS)
         assert node.open == {(1, 7): 0}
 
 

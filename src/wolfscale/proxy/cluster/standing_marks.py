@@ -46,6 +46,8 @@ class StandingMarks:
     def __init__(self, node: NodeCalls) -> None:
         self._node = node
         self._marks: dict[_Key, _Mark] = {}
+        self._replaced: list[_Key] = []
+        """These marks have yet to be ended, for which no statement waits: the leader ends the oldest."""
         self._changes = Changes()
 
     async def begin(
@@ -65,11 +67,21 @@ class StandingMarks:
         if mark is not None and (mark.tables, mark.is_program) == (tables, is_program):
             mark.until = None
             return
-        if self._marks.pop((term, connection_id), None) is not None:
+        self._marks.pop((term, connection_id), None)
+        if mark is not None and mark.is_program:
+            # The leader takes a session for a program until all its marks have ended.
             await self._end(term, connection_id)
+            while (term, connection_id) in self._replaced:
+                self._replaced.remove((term, connection_id))
+                await self._end(term, connection_id)
         began = trio.current_time()
         named = {} if tables is None else {"tables": sorted(tables)}
-        await self._node.set_mark(connection_id, term=term, is_program=is_program, **named)
+        try:
+            await self._node.set_mark(connection_id, term=term, is_program=is_program, **named)
+        finally:
+            if mark is not None and not mark.is_program:
+                self._replaced.append((term, connection_id))
+                self._changes.notify()
         self._marks[term, connection_id] = _Mark(began, tables, is_program)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
@@ -121,11 +133,13 @@ class StandingMarks:
         # A hanging leader responds late, and the marks on its successor must not wait for that.
         async with trio.open_nursery() as nursery:
             while True:
-                await self._changes.wait_until(lambda: bool(self._idle()))
+                await self._changes.wait_until(lambda: bool(self._replaced or self._idle()))
                 await trio.sleep_until(min(self._idle().values(), default=0.0))
                 due = [key for key, until in self._idle().items() if until <= trio.current_time()]
                 for key in due:
                     del self._marks[key]
+                due, self._replaced = due + self._replaced, []
+                for key in due:
                     nursery.start_soon(self._end, *key)
 
     def _idle(self) -> dict[_Key, float]:
