@@ -7,6 +7,7 @@ from wolfscale.proxy.cluster import progress
 from wolfscale.proxy.cluster.fallback import (
     FULL_LEADER_SECONDS,
     STANDSTILL_SECONDS,
+    seconds_to_wait,
     wait_unless_leader_is_sooner,
 )
 from wolfscale.proxy.cluster.view import View, Views
@@ -55,3 +56,24 @@ async def test_read_stays_only_while_the_leader_is_full_and_the_replica_moves(
         )
         assert trio.current_time() - began == pytest.approx(expected)
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("is_told_by_leader", [False, True])
+@pytest.mark.parametrize(
+    ("ddl", "is_full", "seconds", "expected"),
+    [
+        (91, False, WAIT, 0),
+        (REQUIRED, False, WAIT, 0),
+        (90, False, WAIT, WAIT),
+        (REQUIRED + 1, False, WAIT, WAIT),
+        (REQUIRED, True, WAIT, WAIT),
+        (REQUIRED, False, 1, 1),
+    ],
+)
+def test_read_begins_no_short_wait_for_ddl_that_it_must_see(
+    is_told_by_leader, ddl, is_full, seconds, expected
+):
+    views = Views(View(term=1, writable=True, leader_is_full=is_full))
+    views.progress.note_redefined(0 if is_told_by_leader else ddl)
+    views.progress.note(term=1, committed=REQUIRED + 1, applied=90)
+    assert seconds_to_wait(views, seconds, REQUIRED, ddl if is_told_by_leader else 0) == expected

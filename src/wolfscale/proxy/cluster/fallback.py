@@ -3,7 +3,7 @@
 A leader with room responds at once, so the read waits only for `read_wait_ms`. A full leader commits slowly,
 which is why the read waits, and each read that it is sent makes it slower still. So the read then stays for
 as long as the replica keeps applying what is committed. A replica that stands still is behind DDL or a large
-transaction, or has stopped, and nobody knows for how long.
+transaction, or has stopped, and nobody knows for how long. A short wait for DDL is not even begun.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,23 @@ STANDSTILL_SECONDS = 0.05
 """A replica on a full machine applies its next transaction within this time."""
 FULL_LEADER_SECONDS = 0.5
 """Even a full leader responds sooner than a replica that is this far behind."""
+DDL_SECONDS = 0.025
+"""A replica needs about this long for a small DDL statement, with the syncs before and after it."""
 _PRECISION_SECONDS = 0.001
+
+
+def seconds_to_wait(views: Views, seconds: float, required: int, redefined: int) -> float:
+    """Return the wait for which the operator has asked, or 0 if the read would spend it behind DDL.
+
+    Args:
+        views: the leader's condition, and the progress of the replica.
+        seconds: the wait for which the operator has asked.
+        required: the GTID sequence that the read must see.
+        redefined: `Progress.redefined` as the leader has told it, which may be sooner than this node does.
+    """
+    progress = views.progress
+    follows_ddl = any(progress.applied_sequence < ddl <= required for ddl in (progress.redefined, redefined))
+    return 0.0 if follows_ddl and seconds <= DDL_SECONDS and not views.current.leader_is_full else seconds
 
 
 def seconds_left(views: Views, seconds: float, waited_seconds: float) -> float:

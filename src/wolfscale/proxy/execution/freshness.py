@@ -13,7 +13,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
-from wolfscale.proxy.cluster.fallback import wait_unless_leader_is_sooner
+from wolfscale.proxy.cluster.fallback import seconds_to_wait, wait_unless_leader_is_sooner
 from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, NoLeader, NoReplica, ProxyError
@@ -112,9 +112,13 @@ class Freshness:
         views = self._backends.views
         view, progress = views.current, views.progress
         required = self._known_position(read, chosen.wait)
-        if required is not None and progress.applied_sequence >= views.missed_sequence:
+        if (
+            required is not None
+            and progress.applied_sequence >= views.missed_sequence
+            and (seconds := self._seconds_to_wait(required))
+        ):
             began = monotonic()
-            yield Until(required, began, min(self._limits.replica_seconds, RELAYED_WAIT_SECONDS))
+            yield Until(required, began, min(seconds, RELAYED_WAIT_SECONDS))
             if views.current is view:
                 if progress.applied_sequence < required:
                     self._waited_seconds = monotonic() - began
@@ -122,6 +126,11 @@ class Freshness:
                     return Route(LOCAL, now.reason)
         yield Await(partial(self.before_replica, read, chosen))
         return chosen
+
+    def _seconds_to_wait(self, required: int) -> float:
+        writer = self._connections.writer
+        redefined = (writer.redefined_sequence or 0) if writer is not None else 0
+        return seconds_to_wait(self._backends.views, self._limits.replica_seconds, required, redefined)
 
     def _known_position(self, read: Statement, wait: Wait) -> int | None:
         """Return the GTID sequence that a read waits for, or None if only the task can find that out."""
@@ -297,7 +306,9 @@ class Freshness:
         if views.progress.applied_sequence < views.missed_sequence:
             return False
         with self._connections.waits.interruptible(CATCHING_UP), trio.move_on_after(limits.node_seconds):
-            await wait_unless_leader_is_sooner(views, is_over, limits.replica_seconds, waited_seconds)
+            await wait_unless_leader_is_sooner(
+                views, is_over, self._seconds_to_wait(required()), waited_seconds
+            )
             if not is_over():
                 await views.wait_applied(lambda: is_over() or has_leader())
         if has_applied():
