@@ -34,7 +34,7 @@ async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_checkpointe
         await rig.on_leader("RENAME TABLE demo.s TO demo.renamed")
         await _wait_recorded(rig, "renamed", 11)
         await rig.on_leader("CREATE TABLE demo.copy LIKE demo.renamed", "DO NEXTVAL(demo.copy)")
-        await _wait_recorded(rig, "copy", 11)
+        await _wait_recorded(rig, "copy", 1001)
         await rig.on_leader("CREATE OR REPLACE TABLE demo.copy (i INT)")
         await _wait_recorded(rig, "copy", None)
 
