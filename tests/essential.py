@@ -31,6 +31,8 @@ PROMISES = {
         "proxy/failover/test_transaction_replay.py",
         "proxy/failover/test_barrier.py",
         "proxy/failover/test_divided_queries.py::test_query_in_flight_gets_the_packets_of_a_whole_one",
+        "proxy/session/test_batches.py::test_batch_takes_one_round_trip",
+        "proxy/session/test_batches.py::test_commits_after_an_unseen_deadlock",
     ],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
@@ -105,6 +107,9 @@ PROMISES = {
         "proxy/execution/test_read_only_transactions.py",
     ],
     "A diagnostic runs on the node that the client chooses": ["end_to_end/test_chosen_node.py::test_ch"],
+    "Time and memory grow no faster than a statement": [
+        "proxy/test_growth.py::test_ten_times_the_sql_takes_ten_times_the_bytecodes[procedure with rows"
+    ],
     "A hardening option of MariaDB works or is named": ["end_to_end/test_hardening.py::test_every_proxy"],
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
