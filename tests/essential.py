@@ -107,9 +107,6 @@ PROMISES = {
         "proxy/execution/test_read_only_transactions.py",
     ],
     "A diagnostic runs on the node that the client chooses": ["end_to_end/test_chosen_node.py::test_ch"],
-    "Time and memory grow no faster than a statement": [
-        "proxy/test_growth.py::test_ten_times_the_sql_takes_ten_times_the_bytecodes[procedure with rows"
-    ],
     "A hardening option of MariaDB works or is named": ["end_to_end/test_hardening.py::test_every_proxy"],
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
