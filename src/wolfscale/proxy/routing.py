@@ -242,7 +242,8 @@ def _by_replica(
     if not sees_all:
         wait = wait_for_replica(consistency, applied)
         if level is not _CLUSTER:
-            views.on_unchecked_read()
+            if statement is not ACCESS:  # A login alone is no reason to apply each commit at once.
+                views.on_unchecked_read()
         elif wait is not NO_WAIT and lease is not None:
             # A query of no table, such as a pool's SELECT 1, needs no lease, and no change of a table either.
             is_applied = lease.tables.are_applied(statement.reads, schema, applied, consistency.bound)

@@ -1,6 +1,6 @@
 """This module restricts hypercorn's connections to HTTP/1.1 and gives them limits and timeouts.
 
-hypercorn relays between a socket, h11 and the application. The subclasses here differ from it in five ways:
+hypercorn relays between a socket, h11 and the application. The subclasses here differ from it in six ways:
 
 * One port takes http and https, which are told apart by the first byte.
 * HTTP/2 is never used, whether by upgrade, prior knowledge or negotiation. No client of a node gains from it,
@@ -9,6 +9,7 @@ hypercorn relays between a socket, h11 and the application. The subclasses here 
 * A body that the application does not read ends the connection after the response. hypercorn would wait for
   ever for space in the application's queue. Data still in transit is first read and dropped for a moment, or
   the client would see a reset instead of the response (RFC 9112, 9.6).
+* A short response is sent in one piece.
 * Input that is not HTTP gets the same JSON error body as every other failure.
 """
 
@@ -28,7 +29,7 @@ from hypercorn.protocol.http_stream import HTTPStream
 from hypercorn.trio.task_group import TaskGroup
 from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
-from hypercorn.typing import AppWrapper, ConnectionState
+from hypercorn.typing import AppWrapper, ConnectionState, H11SendableEvent
 from hypercorn.utils import parse_socket_addr
 
 from wolfscale.api.serving.unix_users import peer_user
@@ -65,6 +66,19 @@ def _problem(error: str, message: str) -> bytes:
 
 class Http1(H11Protocol):
     """This protocol handler passes HTTP/1.1 requests from h11 to the application."""
+
+    _unsent = b""
+
+    async def _send_h11_event(self, event: H11SendableEvent) -> None:
+        """Send a response's head together with its body, since each write wakes the client."""
+        try:
+            self._unsent += self.connection.send(event) or b""
+        except h11.LocalProtocolError:
+            if self.connection.their_state is not h11.ERROR:
+                raise
+        if self._unsent and not isinstance(event, h11.Response):
+            data, self._unsent = self._unsent, b""
+            await self.send(RawData(data=data))
 
     async def _check_protocol(self, _event: h11.Request) -> None:
         """Ignore every request to switch to another protocol."""
