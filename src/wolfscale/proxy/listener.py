@@ -226,6 +226,11 @@ class Listener:
     def _clients_sessions(self) -> set[Session]:
         return {session for session in self._sessions.values() if not session.context.facts.is_own}
 
+    @property
+    def is_too_stale(self) -> bool:
+        """Return whether the local data may be older than `max_staleness_seconds` allows."""
+        return self._worker.limits.staleness.is_exceeded(self._backends.views.progress.applied_sequence)
+
     def session_of(self, id: int) -> Session | None:
         """Return the session of a client that has logged in, unless it has ended."""
         return self._sessions.get(id)

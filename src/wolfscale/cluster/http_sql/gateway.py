@@ -32,6 +32,8 @@ KEPT_SECONDS = 5.0
 MAX_PACKET_BYTES = 32 << 20
 """A response packet, and so a single value, may be at most this long."""
 RETRY_SECONDS = 0.05
+LOGIN_SECONDS = 3.0
+"""A login gets at least this long, however briefly a request would wait for a leader."""
 LOCK_SECONDS = 10
 
 # The server marks JSON and UUID columns only for clients that identify as MariaDB clients.
@@ -148,12 +150,19 @@ class Gateway:
     async def _open(self, purpose: Purpose, until: float) -> ProxySession:
         while True:
             try:
-                return await self._set_up(await self._log_in(), purpose)
+                with trio.fail_at(max(until, trio.current_time() + LOGIN_SECONDS)):
+                    connection = await self._log_in()
+                return await self._set_up(connection, purpose)
+            except trio.TooSlowError:
+                reason = "no server has responded to a login"
             except (ConnectionLost, RemoteProtocolError, OSError, ServerError) as error:
                 if isinstance(error, ServerError) and error.errno not in _NOT_READY:
                     raise
-                if trio.current_time() >= until:
-                    raise NoLeaderError(f"{error}; waited {self.write_wait_seconds:g} s") from error
+                reason = str(error)
+            if trio.current_time() >= until:
+                is_too_stale = purpose.consistency is not None and self._listener.is_too_stale
+                too_old = ", and this node's data may be too old for max_staleness_seconds" * is_too_stale
+                raise NoLeaderError(f"{reason}; waited {self.write_wait_seconds:g} s{too_old}")
             await trio.sleep(RETRY_SECONDS)
 
     async def _log_in(self) -> Connection:
