@@ -123,7 +123,7 @@ class Workers:
         self._count = count
         self._settings = WorkerSettings(ProxySettings.of(config.proxy.model_dump(mode="json")))
         self._secret = secret
-        self._listeners = [] if listener is None else [listener]
+        self._listener = listener
         self._data = data
         self._data_options = data_options
         self._publisher = publisher
@@ -176,8 +176,8 @@ class Workers:
         self._descriptor_passing.close()
 
     def _close_port(self) -> None:
-        for listener in self._listeners:
-            listener.close()
+        if self._listener is not None:
+            self._listener.close()
 
     async def drain(self) -> None:
         """Stop accepting clients, and wait for the sessions to finish their current work.
@@ -238,15 +238,16 @@ class Workers:
             connections,
             their_requests.fileno(),
         )
-        ports = [listener.fileno() for listener in self._listeners]
+        port = None if self._listener is None else self._listener.fileno()
+        inherited = descriptors if port is None else (*descriptors, port)
         with theirs, requests, their_requests:
             async with watched_child(
-                "wolfscale.app.proxies.worker", limit_seconds=HANG_SECONDS, descriptors=(*descriptors, *ports)
+                "wolfscale.app.proxies.worker", limit_seconds=HANG_SECONDS, descriptors=inherited
             ) as child:
                 theirs.close()
                 their_requests.close()
                 assert child.stdin is not None
-                options = self._options(*descriptors, port=next(iter(ports), None), place=number + 1)
+                options = self._options(*descriptors, port=port, place=number + 1)
                 # The encoded options fit into the pipe's buffer, so this write does not block.
                 with child.stdin as pipe:
                     pipe.write(encoded(options))
