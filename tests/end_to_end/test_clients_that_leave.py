@@ -18,6 +18,7 @@ pytestmark = pytest.mark.cluster
 TABLE = "CREATE OR REPLACE TABLE demo.abandoned (id INT PRIMARY KEY, v INT) SELECT 1 id, 1 v"
 READ = "SELECT * FROM demo.abandoned"
 WAITING = "SELECT id FROM information_schema.processlist WHERE state LIKE '%metadata lock'"
+ALTERING = "SELECT id FROM information_schema.processlist WHERE info LIKE 'ALTER TABLE abandoned%'"
 
 
 def _send(client: Client, sql: str) -> Client:
@@ -34,10 +35,12 @@ async def test_cancelled_ddl_is_not_executed_and_leaves_no_ddl_marker(cluster: C
         holder.query(READ)
         clients = [_send(cluster.clients.connect(n), "ALTER TABLE abandoned DROP v") for n in cluster.numbers]
         await cluster.wait_row_count(leader, WAITING, len(clients))
+        await cluster.wait_row_count(leader, ALTERING, len(clients))
         assert decode_record(record.read_bytes()).intent
         for client in clients:
             client._force_close()
-        await cluster.wait_row_count(leader, WAITING, 0)
+        # When one ALTER ends, the next stops waiting for a moment, and would run if the holder left then.
+        await cluster.wait_row_count(leader, ALTERING, 0)
     await until(lambda: not decode_record(record.read_bytes()).intent, "the intent mark to go")
     assert await cluster.query(leader, READ) == ((1, 1),)
 

@@ -24,6 +24,7 @@ from wolfscale.proxy.backend.connection import ROLLBACK
 from wolfscale.proxy.execution import steps
 from wolfscale.proxy.execution.steps import FAILURES, Await, Run, Step, Steps, Until
 from wolfscale.proxy.relay.relayed_session import RelayedSession
+from wolfscale.proxy.split import tries
 from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.state.transaction.machine import REPEATABLE_READ
 
@@ -59,6 +60,8 @@ def install(directory: Path) -> None:
     # The task undoes a first read that has found no row outside `before_read`.
     for name in ("before_read", "before_leader", "_end"):
         setattr(SplitTransactions, name, _with_stops(getattr(SplitTransactions, name), directory))
+    # The program decides how often a read tries, however long its stops take.
+    tries.MAX_SECONDS = TIMEOUT
     steps._take = partial(_take_and_stop, steps._take)
     RelayedSession._after_step = _stopping_first(RelayedSession._after_step)
 
