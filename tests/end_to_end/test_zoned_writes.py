@@ -187,3 +187,17 @@ async def test_new_global_zone_admits_its_writers_and_refuses_http(cluster: Clus
         assert (reply.status, reply.body["error"]) == (403, "refused")
         await http.done(follower, "/write/delete", {"table": "plain", "where_key": {"id": 1}})
         await runs(client, "DROP TABLE zoned", "SET GLOBAL time_zone = DEFAULT")
+
+
+async def test_write_behind_too_much_dynamic_sql_is_refused(cluster: ClusterUnderTest) -> None:
+    inner = "EXECUTE IMMEDIATE 'BEGIN NOT ATOMIC EXECUTE IMMEDIATE \"{}\"; END'; ".format
+    body = inner("DO 1") * 70 + inner(MOVE)
+    client = await with_tables(cluster.node(await cluster.wait_writable()).mysql_port)
+    async with client.connection:
+        await runs(client, f"CREATE OR REPLACE PROCEDURE deep() BEGIN {body} END", "CALL deep()")
+        await runs(client, f"SET {ZONE}")
+        for sql in ("CALL deep()", f"BEGIN NOT ATOMIC {body} END"):
+            [result] = await client.run(sql)
+            assert result.errno == 1235
+            assert "dynamic SQL runs other dynamic SQL" in result.message
+        await runs(client, "DROP PROCEDURE deep")

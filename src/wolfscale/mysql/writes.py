@@ -7,13 +7,13 @@ sets from its first branch on.
 import re
 from collections.abc import Iterator, Sequence
 from enum import StrEnum, auto
-from itertools import count, islice, pairwise
+from itertools import islice, pairwise
 
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.cursor import LENIENT_KINDS, NAME_KINDS, Cursor, between_semicolons
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.mysql.names import caseless, folded, loose
 from wolfscale.mysql.zone_variables import spelling, zone_variables
 
@@ -37,6 +37,10 @@ _MAX_ZONE_TOKENS = 8
 """A longer value for time_zone is an expression."""
 _MAX_NESTED_RUNS = 64
 """Dynamic SQL that has dynamic SQL itself is followed this often in one statement."""
+UNREAD_REASON = (
+    f"dynamic SQL runs other dynamic SQL {_MAX_NESTED_RUNS} times or {_MAX_NESTING} levels deep, so its "
+    "writes cannot be checked for their time zone. Divide the statement or the stored program"
+)
 
 
 class Verb(StrEnum):
@@ -57,6 +61,8 @@ class Occasion(StrEnum):
     """DDL gives the table generated columns or keys. The verb is INSERT for a new table, and else UPDATE."""
     EVENT = auto()
     """The name is that of an event which is going to run. With `GLOBAL_ZONE` it keeps its own zone."""
+    UNREAD = auto()
+    """Dynamic SQL is past a limit, so it may write anything in any zone. The name is empty."""
 
 
 class Write(msgspec.Struct, frozen=True):
@@ -98,7 +104,9 @@ class WriteFinder:
         self._beginnings: list[str] = []
         self._followed: dict[tuple[str, str, str], str] = {}
         """For dynamic SQL with its schema and zone, this has the zone that it leaves."""
-        self._nested_runs: Iterator[int] = count()
+        self._is_dynamic = False
+        """This says whether the statements have prepared or run dynamic SQL."""
+        self._nested_runs: list[str] = []
         self.named: dict[str, tuple[str, str]] = {}
         self.zones = {zone}
         self.has_set_zone = False
@@ -127,7 +135,7 @@ class WriteFinder:
         """Yield the writes of statements, and add to the zones in which a branch may begin or end."""
         has_branched, self._followed = False, {}
         if not self._nesting:
-            self._nested_runs = count()
+            self._nested_runs = []
         for part, words in parts:
             is_last_end = part is parts[-1][0] and words[0] == "END" and words[1] not in ("IF", "CASE")
             if not _BRANCHES.isdisjoint(words[is_last_end:]):
@@ -253,12 +261,16 @@ class WriteFinder:
                 return self._creates(tokens[at:], words[at:])
             case "PREPARE" if words[at + 2] == "FROM" and words[at - 1] not in ("SELECT", ","):
                 self.named[loose(tokens[at + 1].value)] = self._schema, _literal(tokens[at + 3 : at + 7])
+                self._is_dynamic = True
             case "PREPARE" if words[at - 1] == "DEALLOCATE":
                 self.named.pop(loose(tokens[at + 1].value), None)
+                self._is_dynamic = True
             case "EXECUTE" if words[at + 1] == "IMMEDIATE":
                 return self._executes(self._schema, _literal(tokens[at + 2 :]))
-            case "EXECUTE" if prepared := self.named.get(loose(tokens[at + 1].value)):
-                return self._executes(*prepared)
+            case "EXECUTE":
+                self._is_dynamic = True  # even an unknown name may be prepared before the next run
+                if prepared := self.named.get(loose(tokens[at + 1].value)):
+                    return self._executes(*prepared)
         return None
 
     def _write(self, verb: Verb, name: Sequence[Token], columns: tuple[str, ...] | None = None) -> Write:
@@ -309,24 +321,24 @@ class WriteFinder:
         return [Write(Verb.INSERT, name, self._zone, definition=text)] if " AS (" in text else []
 
     def _executes(self, schema: str, sql: str) -> list[Write]:
-        if self._nesting >= _MAX_NESTING:
-            return []
-        key = schema, self._zone, sql
+        self._is_dynamic, key = True, (schema, self._zone, sql)
         if key in self._followed:
             self._zone = self._followed[key]
             return []  # its writes have been found
+        if self._nesting >= _MAX_NESTING or len(self._nested_runs) >= _MAX_NESTED_RUNS:
+            self.has_set_zone = True
+            return [Write(Verb.UPDATE, TableName("", ""), COMPUTED_ZONE, occasion=Occasion.UNREAD)]
         # What a program builds may begin with any of its strings, and go on to assign any column.
         texts = [sql] if sql else self._beginnings
         found, is_repeatable = list[Write](), True
-        for tokens in (tokenize(text, self._mode).tokens for text in texts):
-            if not {"PREPARE", "EXECUTE"}.isdisjoint(words_of(tokens)):
-                if next(self._nested_runs) >= _MAX_NESTED_RUNS:
-                    continue
-                is_repeatable = False
+        for text in texts:
             finder = WriteFinder(schema, self._zone, self._mode)
             finder.named, finder._nesting, finder._kept = self.named, self._nesting + 1, self._kept
             finder._nested_runs = self._nested_runs
-            found += finder.writes_of_client(tokens)
+            found += finder.writes_of_client(tokenize(text, self._mode).tokens)
+            if finder._is_dynamic:
+                self._nested_runs.append(text)
+                is_repeatable = False
             self._zone = next(iter(finder.zones)) if len(finder.zones) == 1 else COMPUTED_ZONE
             self.has_set_zone |= finder.has_set_zone
         if is_repeatable:

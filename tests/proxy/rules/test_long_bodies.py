@@ -6,7 +6,7 @@ import pytest
 
 from wolfscale.mysql.ddl.table_definitions import logged_tables
 from wolfscale.mysql.lexer import LexerMode, tokenize
-from wolfscale.mysql.writes import WriteFinder
+from wolfscale.mysql.writes import Occasion, WriteFinder
 from wolfscale.proxy.rewrites.new_ids import MAX_TEXT_BYTES, id_template
 from wolfscale.proxy.rewrites.stored_programs import one_by_one
 from wolfscale.proxy.rules.own_tables import own_tables_refusal
@@ -74,6 +74,35 @@ def test_dynamic_sql_that_runs_again_is_read_once():
     writes = WriteFinder("d", "", MODE).writes_of_program(tokens)
     assert {write.name.name for write in writes} == {f"t{number}" for number in range(50)}
     assert len(writes) <= 2 * 50
+
+
+@pytest.mark.parametrize(
+    ("earlier", "times", "is_read"),
+    [
+        ("PREPARE s FROM 'DO 1'", 63, True),
+        ("PREPARE s FROM 'DO 1'", 64, False),
+        ("EXECUTE IMMEDIATE 'DO 1'", 63, True),
+        ("EXECUTE IMMEDIATE 'DO 1'", 64, False),
+        ("GRANT EXECUTE ON d.* TO a", 200, True),
+        ("UPDATE jobs SET execute = 1", 200, True),
+    ],
+)
+def test_dynamic_sql_is_read_or_reported_as_unread(earlier, times, is_read):
+    sql = (
+        f'EXECUTE IMMEDIATE "BEGIN NOT ATOMIC {earlier}; END"; ' * times + "EXECUTE IMMEDIATE 'DELETE FROM t'"
+    )
+    finder = WriteFinder("d", "", MODE)
+    writes = finder.writes_of_program(tokenize(sql, MODE).tokens)
+    assert (writes[-1].name.name, writes[-1].occasion) == (
+        ("t", Occasion.RUN) if is_read else ("", Occasion.UNREAD)
+    )
+    assert finder.has_set_zone != is_read
+
+
+def test_dynamic_sql_that_runs_itself_is_reported_as_unread():
+    sql = "PREPARE s FROM 'BEGIN NOT ATOMIC " + "EXECUTE s; " * 30 + "END'; EXECUTE s"
+    writes = WriteFinder("d", "", MODE).writes_of_program(tokenize(sql, MODE).tokens)
+    assert {write.occasion for write in writes} == {Occasion.UNREAD}
 
 
 def test_search_for_id_calls_ends_at_a_comment_that_is_not_closed():

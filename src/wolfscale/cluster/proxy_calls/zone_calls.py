@@ -11,7 +11,7 @@ from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
-from wolfscale.mysql.writes import COMPUTED_ZONE, Occasion, Write
+from wolfscale.mysql.writes import COMPUTED_ZONE, UNREAD_REASON, Occasion, Write
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
@@ -96,7 +96,7 @@ class ZoneCalls:
                 return f"a stored program that the leader's log names writes {ddl.name}; {why}"
         if (found := await search.diverging(writes)) is None:
             return ""
-        if any(each.name == found.name for each in writes):
+        if found.occasion is Occasion.UNREAD or any(each.name == found.name for each in writes):
             return explained(found, global_zone)
         if times := self._repetition.times(found.name):
             log.info(
@@ -147,6 +147,8 @@ class ZoneCalls:
 
 def explained(write: Write, global_zone: str, table: str = "") -> str:
     """Return why a write would diverge, and what to do; `table` stands in for the name of its table."""
+    if write.occasion is Occasion.UNREAD:
+        return UNREAD_REASON
     zone = "a time zone that an expression sets" if write.zone == COMPUTED_ZONE else f"'{write.zone}'"
     return (
         f"a generated column of {table or write.name} depends on the time zone, and the other servers would "

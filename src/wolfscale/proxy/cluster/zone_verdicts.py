@@ -5,7 +5,7 @@ from collections.abc import Hashable, Sequence
 from time import monotonic
 from typing import Protocol
 
-from wolfscale.mysql.writes import GLOBAL_ZONE, Occasion, Write
+from wolfscale.mysql.writes import GLOBAL_ZONE, UNREAD_REASON, Occasion, Write
 from wolfscale.proxy.cluster.node_calls import ZoneVerdict
 from wolfscale.proxy.cluster.view import View
 
@@ -66,6 +66,8 @@ class ZoneVerdicts:
 
     async def refusal(self, writes: Sequence[Write], view: View, redefined: int) -> str:
         """Return why some writes would diverge, or "" if they would not. It raises what the call raises."""
+        if any(each.occasion is Occasion.UNREAD for each in writes):
+            return UNREAD_REASON
         zones, harmless = self.global_zones(view), self.harmless(redefined)
         # The writes are judged together, since one may call a program that leaves its zone to the others.
         together = tuple(dict.fromkeys(writes))

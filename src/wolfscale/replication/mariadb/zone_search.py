@@ -101,6 +101,8 @@ class ZoneSearch:
                 continue
             reached.steps.add(step)
             await trio.lowlevel.checkpoint()
+            if write.occasion is Occasion.UNREAD:
+                return write
             if not write.name.is_valid or write.occasion is Occasion.COLUMNS:
                 continue
             if write.occasion is Occasion.EVENT:
