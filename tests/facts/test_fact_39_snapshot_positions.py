@@ -9,6 +9,8 @@ from tests.facts.facts_on_one_server import Attempt, capturing_primary, session
 from tests.support.seeds import CHAOS
 from tests.support.waiting import until
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.rewrites.snapshot_position import with_own_position
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
@@ -124,3 +126,45 @@ async def test_fact_39_2_dump_gets_its_own_position_beside_other_readings():
                 assert rewritten != sql
                 assert (await dump.query(rewritten)).rows == own[sql]
             nursery.cancel_scope.cancel()
+
+
+_EVENT = "EVENT app.{} ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DO 1"
+
+
+@pytest.mark.parametrize(
+    ("table", "sql"),
+    [
+        ("event", f"CREATE {_EVENT.format('new')}"),
+        ("event", f"/* dump */ /*!50106 CREATE*/ /*!50117 DEFINER=root*/ /*!50106 {_EVENT.format('new')}*/"),
+        ("event", "SET STATEMENT lock_wait_timeout = 9 FOR ALTER EVENT app.e COMMENT 'new'"),
+        ("event", "BEGIN NOT ATOMIC EXECUTE IMMEDIATE 'drop event app.e'; END"),
+        ("event", "DROP DATABASE app"),
+        ("proc", "DROP SCHEMA app"),
+        ("proc", "CREATE OR REPLACE DATABASE app"),
+    ],
+)
+async def test_fact_39_4_programs_are_unlocked_before_their_change_is_committed(table, sql):
+    async with capturing_primary() as (node, primary), node.reading() as reader:
+        await primary.execute(f"CREATE {_EVENT.format('e')}", "CREATE PROCEDURE app.p() DO 1")
+        locked, read = (
+            [TableName("mysql", table)],
+            f"SELECT name, comment FROM mysql.{table} WHERE db = 'app'",
+        )
+        first, before = node.log.newest().sequence, await rows_of(reader, read)
+        node.log.held = True
+        await primary.leave_waiting(sql)
+        await primary.captured_everything()
+        assert await rows_of(reader, read) != before
+        with pytest.raises(ServerError) as busy:
+            await reader.freeze(first, locked)
+        assert busy.value.errno == Errno.LOCK_WAIT_TIMEOUT
+        node.log.held = False
+        node.log.commit()
+        assert await reader.freeze(first, locked) == first + 1
+
+
+async def test_fact_39_4_other_waiting_statements_keep_no_reader_from_the_events():
+    async with capturing_primary() as (node, primary), node.reading() as reader:
+        first, node.log.held = node.log.newest().sequence, True
+        await primary.leave_waiting("CREATE TABLE app.event (id INT KEY) COMMENT 'DROP EVENT e'")
+        assert await reader.freeze(first, [TableName("mysql", "event")]) == first

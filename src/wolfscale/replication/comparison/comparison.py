@@ -20,7 +20,6 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.comparison.definitions import (
-    PROGRAM_TABLES,
     as_shown,
     comparable,
     list_objects,
@@ -34,7 +33,7 @@ from wolfscale.replication.comparison.small_tables import MAX_OBJECTS, SmallTabl
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.log.group_tables import GroupTables, visit_groups
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA, Scope
+from wolfscale.replication.recovery.scope import PROGRAM_TABLES, SYSTEM_SCHEMA, Scope
 
 ATTEMPTS = 10
 """An object is left out after this many attempts in a row that locks or DDL have disturbed."""

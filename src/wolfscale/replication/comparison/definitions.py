@@ -14,9 +14,8 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.comparison.reader import Reader, catalog_of, quoted, rows_of
 from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stem
-from wolfscale.replication.recovery.scope import GRANT_TABLES, SYSTEM_SCHEMA
+from wolfscale.replication.recovery.scope import GRANT_TABLES, PROGRAM_TABLES, SYSTEM_SCHEMA
 
-PROGRAM_TABLES = (TableName(SYSTEM_SCHEMA, "event"), TableName(SYSTEM_SCHEMA, "proc"))
 STATEMENT_TABLES = frozenset(
     {*PROGRAM_TABLES, *(TableName(SYSTEM_SCHEMA, name) for name in (*GRANT_TABLES, "func", "servers"))}
 )

@@ -27,6 +27,7 @@ from wolfscale.replication.mariadb.data_files import other_directories
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.definition_files import read_file
 from wolfscale.replication.mariadb.primary_position import PrimaryPosition
+from wolfscale.replication.recovery.scope import PROGRAM_TABLES
 
 ROW_SESSION = (
     "SET SESSION character_set_client=utf8mb4, collation_connection=binary, character_set_results=binary, "
@@ -233,7 +234,7 @@ class LocalReader:
     async def _freeze_primary(self, at_least: int, locked: Sequence[TableName]) -> int:
         primary = self._primary
         while True:
-            await self._open_view(locked)
+            await self._open_committed_view(locked)
             shown = await primary.shown()
             if shown is None:
                 raise ReaderLost("its MariaDB is not the primary")
@@ -245,6 +246,17 @@ class LocalReader:
             await trio.sleep(_POLL_SECONDS)
             if sequence is None:
                 await primary.wait_for_commits()
+
+    async def _open_committed_view(self, locked: Sequence[TableName]) -> None:
+        """Open a view of the primary; a change of programs that has dropped its lock counts as holding it."""
+        deadline = trio.current_time() + LOCK_SECONDS
+        await self._open_view(locked)
+        while not set(locked).isdisjoint(PROGRAM_TABLES) and await self._primary.is_changing_programs():
+            await self.release()
+            if trio.current_time() > deadline:
+                raise ServerError(Errno.LOCK_WAIT_TIMEOUT, "HY000", "an event or a database is being changed")
+            await trio.sleep(_WAIT_SECONDS)
+            await self._open_view(locked)
 
     async def _open_view(self, locked: Sequence[TableName]) -> None:
         if locked:

@@ -10,6 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from wolfscale.mysql.binlog.event_statements import event_change
+from wolfscale.mysql.binlog.query import Query
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -31,6 +33,11 @@ SHOW_POSITION = "SHOW STATUS LIKE 'binlog_snapshot_%'"
 
 _WAIT_FOR_COMMITS = "FLUSH LOCAL BINARY LOGS DELETE_DOMAIN_ID=(4294967295)"
 """For an unused domain this changes nothing, but it queues behind the commits of all groups in the binlog."""
+
+_RUNNING_DDL = (
+    "SELECT info FROM information_schema.processlist "
+    "WHERE id != CONNECTION_ID() AND info RLIKE _utf8mb3'(?i)(^|[^a-z_])(create|alter|drop)[^a-z_]'"
+)
 
 Run = Callable[[str], Awaitable[Sequence[Row]]]
 """A function of this type runs a statement and returns its rows."""
@@ -73,11 +80,17 @@ class PrimaryPosition:
     async def upper_bound(self) -> int | None:
         """Return the GTID sequence of the newest group that the server may have committed, if it has any.
 
-        This is the position of locked tables, since a writer keeps its locks until it has committed.
+        This is the position of locked tables, since a writer keeps its locks until it has committed;
+        `is_changing_programs` covers the exception.
         """
         [(text,)] = await self._run("SELECT @@GLOBAL.gtid_binlog_pos")
         written, newest = parse_position(text), newest_group(self._log, self._log.commit_index)
         return min(written.sequence, newest[0].sequence) if written and newest else None
+
+    async def is_changing_programs(self) -> bool:
+        """Return whether a statement runs that unlocks mysql.event or mysql.proc early (MARIADB.md, 39.4)."""
+        texts = ((info or "").encode(errors="replace") for (info,) in await self._run(_RUNNING_DDL))
+        return any(event_change(Query(timestamp=0, database="", sql=sql, variables=None)) for sql in texts)
 
     async def of_snapshot(self, shown: BinlogPosition) -> int | None:
         """Return the GTID sequence of the open snapshot, or None if it is not known exactly."""

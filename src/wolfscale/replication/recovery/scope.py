@@ -18,6 +18,7 @@ from wolfscale.mysql.names import lower_case
 from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 
 SYSTEM_SCHEMA = "mysql"
+PROGRAM_TABLES = (TableName(SYSTEM_SCHEMA, "event"), TableName(SYSTEM_SCHEMA, "proc"))
 GRANT_TABLES = (
     "global_priv",
     "db",
