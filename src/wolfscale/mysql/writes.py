@@ -265,10 +265,10 @@ class WriteFinder:
             case "PREPARE" if words[at - 1] == "DEALLOCATE":
                 self.named.pop(loose(tokens[at + 1].value), None)
                 self._is_dynamic = True
-            case "EXECUTE" if words[at + 1] == "IMMEDIATE":
-                return self._executes(self._schema, _literal(tokens[at + 2 :]))
             case "EXECUTE":
                 self._is_dynamic = True  # even an unknown name may be prepared before the next run
+                if words[at + 1] == "IMMEDIATE":
+                    return self._executes(self._schema, _literal(tokens[at + 2 :]))
                 if prepared := self.named.get(loose(tokens[at + 1].value)):
                     return self._executes(*prepared)
         return None
@@ -321,7 +321,7 @@ class WriteFinder:
         return [Write(Verb.INSERT, name, self._zone, definition=text)] if " AS (" in text else []
 
     def _executes(self, schema: str, sql: str) -> list[Write]:
-        self._is_dynamic, key = True, (schema, self._zone, sql)
+        key = schema, self._zone, sql
         if key in self._followed:
             self._zone = self._followed[key]
             return []  # its writes have been found
