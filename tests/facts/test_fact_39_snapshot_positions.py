@@ -16,7 +16,7 @@ from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.fragments import decode_fragment
-from wolfscale.replication.mariadb.primary_position import EngineCommits, shown_position
+from wolfscale.replication.mariadb.primary_position import EngineCommits, PrimaryPosition, shown_position
 
 pytestmark = pytest.mark.mariadb
 
@@ -168,3 +168,14 @@ async def test_fact_39_4_other_waiting_statements_keep_no_reader_from_the_events
         first, node.log.held = node.log.newest().sequence, True
         await primary.leave_waiting("CREATE TABLE app.event (id INT KEY) COMMENT 'DROP EVENT e'")
         assert await reader.freeze(first, [TableName("mysql", "event")]) == first
+
+
+@pytest.mark.parametrize(("command", "is_changing"), [("Busy", True), ("Sleep", False)])
+async def test_fact_39_4_thread_that_hides_its_statement_may_change_programs(command, is_changing):
+    # No client can keep a thread `Busy`, so the server reads a process list with such a row.
+    listed = f"(SELECT 0 id, '{command}' command, NULLIF(_utf8mb3'', '') info) threads"
+    async with capturing_primary() as (node, _primary), node.reading() as reader:
+        position = PrimaryPosition(
+            lambda sql: rows_of(reader, sql.replace("information_schema.processlist", listed)), node.log
+        )
+        assert await position.is_changing_programs() is is_changing

@@ -35,9 +35,10 @@ _WAIT_FOR_COMMITS = "FLUSH LOCAL BINARY LOGS DELETE_DOMAIN_ID=(4294967295)"
 """For an unused domain this changes nothing, but it queues behind the commits of all groups in the binlog."""
 
 _RUNNING_DDL = (
-    "SELECT info FROM information_schema.processlist "
-    "WHERE id != CONNECTION_ID() AND info RLIKE _utf8mb3'(?i)(^|[^a-z_])(create|alter|drop)[^a-z_]'"
+    "SELECT info FROM information_schema.processlist WHERE id != CONNECTION_ID() "
+    "AND (command = 'Busy' OR info RLIKE _utf8mb3'(?i)(^|[^a-z_])(create|alter|drop)[^a-z_]')"
 )
+"""A thread that the server could not lock at once is `Busy`, and may run anything: its `info` is NULL."""
 
 Run = Callable[[str], Awaitable[Sequence[Row]]]
 """A function of this type runs a statement and returns its rows."""
@@ -88,9 +89,14 @@ class PrimaryPosition:
         return min(written.sequence, newest[0].sequence) if written and newest else None
 
     async def is_changing_programs(self) -> bool:
-        """Return whether a statement runs that unlocks mysql.event or mysql.proc early (MARIADB.md, 39.4)."""
-        texts = ((info or "").encode(errors="replace") for (info,) in await self._run(_RUNNING_DDL))
-        return any(event_change(Query(timestamp=0, database="", sql=sql, variables=None)) for sql in texts)
+        """Return whether a statement may have unlocked mysql.event or mysql.proc early (MARIADB.md, 39.4)."""
+        return any(
+            info is None
+            or event_change(
+                Query(timestamp=0, database="", sql=info.encode(errors="replace"), variables=None)
+            )
+            for (info,) in await self._run(_RUNNING_DDL)
+        )
 
     async def of_snapshot(self, shown: BinlogPosition) -> int | None:
         """Return the GTID sequence of the open snapshot, or None if it is not known exactly."""
