@@ -53,6 +53,24 @@ def test_backup_without_a_node_names_the_directory(
     assert not (tmp_path / "today").exists()
 
 
+@pytest.mark.parametrize("name", ["safe:db", "safe:", "s3://bucket/db", ":s3,env_auth:bucket"])
+@pytest.mark.parametrize("command", ["backup", "backup create", "archive", "archive run"])
+def test_remote_is_not_made_a_local_directory(config, tmp_path, monkeypatch, capsys, command, name):
+    monkeypatch.chdir(tmp_path)
+    assert run(*command.split(), name, "--config", str(config)) == Exit.USAGE
+    assert f"{name} looks like a remote" in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == [config]
+
+
+@pytest.mark.parametrize("command", ["backup verify", "backup list", "backup drill", "restore"])
+def test_local_file_is_not_read_in_place_of_a_remote(config, backup, monkeypatch, capsys, command):
+    monkeypatch.chdir(backup.parent)
+    backup.rename("safe:db")
+    assert run(*command.split(), "safe:db", "--config", str(config)) == Exit.USAGE
+    assert "write ./safe:db for the local one" in capsys.readouterr().err
+    assert run("backup", "verify", "./safe:db") == Exit.OK
+
+
 def test_backup_of_a_witness_is_refused(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     config.write_text(config.read_text().replace("[node]", "[node]\nwitness = true"))
     assert run("backup", "create", "--config", str(config), "-") == Exit.FAILED

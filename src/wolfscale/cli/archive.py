@@ -18,7 +18,7 @@ from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.searching import FoundLines, unix_time
-from wolfscale.cli.common.store import is_store, only_cluster, open_store
+from wolfscale.cli.common.store import is_store, only_cluster, open_store, require_local
 from wolfscale.cluster.identity import peer_dialer
 from wolfscale.cluster.links.leader_session import open_log
 from wolfscale.common import logs
@@ -54,7 +54,7 @@ command = typer.Typer(
 @command.command("run", short_help="Keep the committed log as files, until stopped.")
 def run(
     directory: Annotated[
-        Path, typer.Argument(metavar="DIR", help="The directory of a new or an existing archive.")
+        str, typer.Argument(metavar="DIR", help="The directory of a new or an existing archive.")
     ],
     config: ConfigOption = None,
 ) -> None:
@@ -64,9 +64,10 @@ def run(
     any moment after it. A new archive begins where the node's log does. When the node is away, another member
     is read.
     """
+    require_local(directory, "with [backup] target, the cluster uploads its log by itself")
     settings = read(config)
     logs.configure()
-    trio.run(_run, settings, directory, lambda: _dialer(read(config)))
+    trio.run(_run, settings, Path(directory), lambda: _dialer(read(config)))
 
 
 def _dialer(settings: Config) -> Dialer:

@@ -17,7 +17,7 @@ from wolfscale.backup.store.catalog import size_of
 from wolfscale.backup.store.choice import Choice, choose
 from wolfscale.backup.store.stored_cluster import StoredCluster
 from wolfscale.backup.store.suspects import suspect_ranges
-from wolfscale.backup.take import OPEN_FILES, Taken, take
+from wolfscale.backup.take import Taken, take
 from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.cli import backup_status, drill
@@ -32,13 +32,13 @@ from wolfscale.cli.common.store import (
     only_cluster,
     open_store,
     open_target,
+    require_local,
     stored_clusters,
 )
 from wolfscale.cli.common.transfer import Progress, Steps, headed, printable, shown_size
 from wolfscale.cluster.identity import peer_dialer
 from wolfscale.cluster.links.leader_session import open_log
 from wolfscale.config import Config, find_secret
-from wolfscale.host.process import allow_open_files
 
 
 class _BackupGroup(DefaultCommandGroup):
@@ -78,6 +78,7 @@ def create(
 
     Exits with 1 when there is no whole backup, 3 when no node runs here.
     """
+    require_local(destination, "`wolfscale backup now` takes a backup into [backup] target")
     settings = read(config)
     if destination == places.STREAM and sys.stdout.isatty():
         raise CommandError(
@@ -86,7 +87,6 @@ def create(
             next_step="name a new directory, or pass the backup on: wolfscale backup - > FILE",
         )
     source = find_server(settings, config, leader=leader)
-    allow_open_files(OPEN_FILES)
     with places.new(destination) as file:
         taken = _take(source, file, settings)
     _tell(f"backed up {settings.node.id}{f' up to transaction {taken.gtid}' if taken.gtid else ''}")

@@ -28,20 +28,50 @@ TargetArgument = Annotated[
 
 
 def is_store(name: str, *, backup_name: str | None = None) -> bool:
-    """Return whether an argument names a store, and not a single backup or the files of an archive."""
-    if backup_name is not None:
+    """Return whether an argument names a store, and not a single backup or the files of an archive.
+
+    Raises:
+        CommandError: it may name a remote or a directory.
+    """
+    if _names_remote(name) or backup_name is not None:
         return True
-    if not os.path.exists(name):
-        return is_remote(name)
-    with suppress(NotADirectoryError):
+    with suppress(NotADirectoryError, FileNotFoundError):
         entries = [path.name for path in Path(name).iterdir()]
         return bool(term_marks(entries)) or any(entry.startswith(CLUSTER_PREFIX) for entry in entries)
     return False
 
 
+def _names_remote(name: str) -> bool:
+    if is_remote(name) and os.path.exists(name):
+        raise CommandError(
+            f"{name} looks like a remote of rclone, but the working directory has that name too",
+            exit_code=Exit.USAGE,
+            next_step=f"write ./{name} for the local one, or run the command in another directory",
+        )
+    return is_remote(name)
+
+
+def require_local(name: str, instead: str) -> None:
+    """Refuse to make a directory whose name the user has probably meant as a remote or a URL.
+
+    Raises:
+        CommandError: the name has that form; its next step begins with `instead`.
+    """
+    if ":" in name.partition("/")[0] and not os.path.isdir(name):
+        raise CommandError(
+            f"{name} looks like a remote, but this command writes only to a directory, without encryption",
+            exit_code=Exit.USAGE,
+            next_step=f"{instead}; for a directory of that name, write ./{name}",
+        )
+
+
 def open_store(name: str, config: Path | None) -> Remote:
-    """Return the store that an argument names; a node's configuration, if any, may name rclone's."""
-    if os.path.exists(name) or not is_remote(name):
+    """Return the store that an argument names; a node's configuration, if any, may name rclone's.
+
+    Raises:
+        CommandError: it may name a remote or a directory.
+    """
+    if not _names_remote(name):
         return Remote(target=os.path.abspath(name))
     settings = read_if_any(config)
     return Remote(target=name, config=settings.backup.rclone_config if settings is not None else None)
