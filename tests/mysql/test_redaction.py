@@ -58,6 +58,8 @@ def test_any_text_becomes_short_and_valid_utf8(data: bytes, times: int) -> None:
     "message",
     [
         "Table 'app.t' doesn't exist",
+        "InnoDB: Error number 24 means 'Too many open files'",
+        "InnoDB: File demo/t.ibd: 'open' returned OS error 224.",
         "Access denied for user 'a'@'localhost' (using password: YES)",
         "Error 'Got error 64 'Temp file write failure' from InnoDB' on query. Default database: 'app'.",
         "Error executing row event: 'Got error 194 \"Tablespace is missing for a table\" from InnoDB'",

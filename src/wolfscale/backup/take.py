@@ -23,8 +23,6 @@ from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.backup_programs import RunningServer, beside, send_files
 from wolfscale.replication.server_errors import CloneFailed
 
-OPEN_FILES = 1_000_000
-"""A process raises its open file limit to this value, because mariadb-backup keeps every table open."""
 ROLE_SECONDS = 5.0
 """A backup polls the server's role this often, so that a backup of hours does not fail only at its end."""
 

@@ -19,7 +19,7 @@ from typing import IO
 
 import trio
 
-from wolfscale.host.process import sees_same_paths
+from wolfscale.host.process import allow_open_files, sees_same_paths
 from wolfscale.host.system_calls import pidfd_open, pidfd_send_signal
 
 _PR_SET_PDEATHSIG = 1
@@ -149,15 +149,23 @@ def spawn(
     working_directory: str | None = None,
     pass_descriptors: Sequence[int] = (),
     variables: Mapping[str, str] | None = None,
+    open_files: int = 0,
 ) -> Child:
     """Start a child process that is killed when the calling thread ends.
 
     The parent-death signal is tied to the *thread* that forks, so this must not run in one of trio's worker
     threads, which end when they are idle. It blocks until the program is loaded; see `in_own_thread`.
+    The child's limit on open files is raised towards `open_files`.
 
     Raises:
         OSError: the program cannot be started.
     """
+    tie = die_with_parent(os.getpid())
+
+    def prepare() -> None:
+        tie()
+        allow_open_files(open_files)
+
     process = subprocess.Popen(
         list(arguments),
         stdin=stdin,
@@ -170,7 +178,7 @@ def spawn(
         user=owner.uid if owner else None,
         group=owner.gid if owner else None,
         extra_groups=[] if owner else None,
-        preexec_fn=die_with_parent(os.getpid()),  # noqa: PLW1509 - two system calls, no lock is taken
+        preexec_fn=prepare,  # noqa: PLW1509 - a few system calls, no lock is taken
     )
     return Child(process)
 
@@ -216,6 +224,7 @@ async def run_to_end(
     stdin: int | IO[bytes] = subprocess.DEVNULL,
     working_directory: str | None = None,
     variables: Mapping[str, str] | None = None,
+    open_files: int = 0,
 ) -> tuple[int, str]:
     """Run a program to completion and return its exit code and output; cancelling kills it.
 
@@ -225,6 +234,7 @@ async def run_to_end(
         stdin: the program's standard input.
         working_directory: the program's working directory.
         variables: additional environment variables, which only the program's own user can read.
+        open_files: the number of files that the program may open, as far as the hard limit allows.
 
     Raises:
         OSError: the program cannot be started.
@@ -239,6 +249,7 @@ async def run_to_end(
         own_group=True,
         working_directory=working_directory,
         variables=variables,
+        open_files=open_files,
     )
     assert child.stdout is not None
     output = bytearray()

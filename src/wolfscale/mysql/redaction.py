@@ -24,6 +24,7 @@ _PART = re.compile(
             |failed\ for|error\ -?\d+):?\ {_NAME}(?:[@.]{_NAME})?
       | \bsetting\ value\ {_NAME}\ to\ {_NAME}
       | \b(?:error|errno|errcode):?\ -?\d+\ "[^"\n]*"
+      | \bInnoDB:\ Error\ number\ \d+\ means\ '[\w\ /-]*' | '(?:open|create)'\ returned\ OS\ error
       | \bevent\ on\ table\ [^;\n]*;
       | n't\b | [a-z]'s\ (?=[a-z])
       # A replica quotes another message, to which the same rules apply.

@@ -13,14 +13,12 @@ import trio
 
 from wolfscale.backup.node.options import UploaderOptions
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.backup.take import OPEN_FILES
 from wolfscale.backup.uploader.orders import Orders
 from wolfscale.backup.uploader.spool import emptied
 from wolfscale.backup.uploader.uploader import Uploader
 from wolfscale.cluster.child_process import lines_of, send_line, set_up_child
 from wolfscale.cluster.links.leader_session import open_log
 from wolfscale.host.child_messages import decoded
-from wolfscale.host.process import allow_open_files
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.replication.mariadb.filesystem import describe_fault
 from wolfscale.replication.members.backups import UploaderReport
@@ -29,7 +27,6 @@ from wolfscale.replication.members.backups import UploaderReport
 def main() -> None:
     """Keep the cluster's backups until the node closes the standard input."""
     ignore_interrupts()
-    allow_open_files(OPEN_FILES)
     trio.run(as_child, _run)
 
 

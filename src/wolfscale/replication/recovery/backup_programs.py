@@ -1,6 +1,7 @@
 """This module streams a running server's files with `mariadb-backup`, and unpacks and prepares the stream."""
 
 import contextlib
+import errno
 import fcntl
 import os
 import re
@@ -36,6 +37,9 @@ CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")
 DDL_SECONDS = 1.0
 """A backup reads the server's `ddl.log` this often, so that it does not fail only at its end."""
+OPEN_FILES = 1_000_000
+"""mariadb-backup keeps each table open that it copies, or that it applies the redo log to."""
+_MORE_FILES = "\nRaise the hard limit on open files: LimitNOFILE= in a unit, or `ulimit -Hn` in a shell"
 TURN_SECONDS = 0.1
 """A backup that waits for another one checks this often whether that has ended."""
 
@@ -270,6 +274,7 @@ async def _run(
             working_directory="/",
             # Other users can see arguments, and a file would outlast a process that is killed.
             variables={"MYSQL_PWD": server.account.password},
+            open_files=OPEN_FILES,
         )
         try:
             assert child.stdout is not None
@@ -361,7 +366,9 @@ async def prepare_copy(program: Path, target: Path, *, memory_mb: int = 128) -> 
     # mariadb-backup finds this file itself, but loads the encryption plugin only if the file is named.
     options = f"--defaults-file={target / BACKUP_OPTIONS}"
     code, output = await run_to_end(
-        [str(program), options, "--prepare", f"--use-memory={memory_mb}M", f"--target-dir={target}"]
+        [str(program), options, "--prepare", f"--use-memory={memory_mb}M", f"--target-dir={target}"],
+        open_files=OPEN_FILES,
     )
     if code != 0:
-        raise CloneFailed(f"mariadb-backup --prepare failed (exit code {code}):\n{excerpt(output)}")
+        advice = _MORE_FILES if f"error number {errno.EMFILE} " in output else ""
+        raise CloneFailed(f"mariadb-backup --prepare failed (exit code {code}):\n{excerpt(output)}{advice}")
