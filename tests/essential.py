@@ -126,6 +126,7 @@ PROMISES = {
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
     "A backup becomes a new cluster": ["end_to_end/backups/test_backup.py::test_backup_under_writers"],
+    "A differential backup is restored": ["end_to_end/backups/test_backup_now.py::test_differential_backup"],
     "A mistake is undone, and later changes stay": [
         "end_to_end/undo/test_undo_command.py::test_wrong_transaction"
     ],

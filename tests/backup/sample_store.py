@@ -1,6 +1,17 @@
 """This module makes a store's manifests, files of the log and listing, with a transaction every 10 s."""
 
-from wolfscale.backup.store.names import VERSION, LogFile, Manifest, as_line, backup_name, manifest_name
+from msgspec.structs import replace
+
+from wolfscale.backup.store.expiry import Retention, expired
+from wolfscale.backup.store.names import (
+    FULL_VERSION,
+    VERSION,
+    LogFile,
+    Manifest,
+    as_line,
+    backup_name,
+    manifest_name,
+)
 from wolfscale.mysql.binlog.gtid import Gtid
 
 START = 1_800_000_000
@@ -10,7 +21,7 @@ def gtid(sequence: int) -> Gtid:
     return Gtid(domain=0, server_id=3, sequence=sequence)
 
 
-def backup(sequence: int, *, version: int = VERSION, clock: int = 0) -> Manifest:
+def backup(sequence: int, *, version: int = FULL_VERSION, clock: int = 0) -> Manifest:
     ended = START + 10 * sequence + 5.5 + clock
     return Manifest(
         format=version,
@@ -24,6 +35,14 @@ def backup(sequence: int, *, version: int = VERSION, clock: int = 0) -> Manifest
         stored_bytes=14,
         checksum="",
     )
+
+
+def differential(sequence: int, base: Manifest, *, clock: int = 0) -> Manifest:
+    return replace(backup(sequence, version=VERSION, clock=clock), base=base.name)
+
+
+def expired_files(catalog, *, now, keep, spare=0, wanted=()):
+    return expired(catalog, Retention(seconds=keep, spare=spare), now=now, wanted=wanted).files
 
 
 def log(after: int, last: int) -> LogFile:

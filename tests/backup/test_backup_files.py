@@ -89,8 +89,8 @@ def test_file_of_something_else_is_no_backup() -> None:
 
 
 def test_backup_of_a_later_format_wants_a_newer_version() -> None:
-    assert "has format 2, and this WolfScale reads formats up to 1" in why(
-        BACKUP.replace(b"wolfscale-backup 1", b"wolfscale-backup 2", 1)
+    assert "has format 3, and this WolfScale reads formats up to 2" in why(
+        BACKUP.replace(b"wolfscale-backup 1", b"wolfscale-backup 3", 1)
     )
 
 

@@ -9,12 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from tests.backup.sample_store import START, backup, gtid, listing, log
+from tests.backup.sample_store import START, backup, expired_files, gtid, listing, log
 from wolfscale.backup.errors import RestoreRefused
 from wolfscale.backup.selection import Until
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.choice import choose, gap_after
-from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import VERSION, Suspicion, as_line, manifest_name
 from wolfscale.backup.store.suspects import of_restore, suspect_ranges
 from wolfscale.backup.uploader.orders import Schedule
@@ -35,7 +34,7 @@ def restored(catalog: Catalog, until: Until) -> set[int] | None:
 
 
 def expiring(catalog: Catalog, before: int, **more) -> list[str]:
-    return expired(catalog, now=START + 10**6, keep=10**6 - before, **more)
+    return expired_files(catalog, now=START + 10**6, keep=10**6 - before, **more)
 
 
 def at(seconds: int) -> Until:

@@ -2,9 +2,8 @@
 
 from msgspec.structs import replace
 
-from tests.backup.sample_store import START, backup, listing, log
+from tests.backup.sample_store import START, backup, expired_files, listing, log
 from wolfscale.backup.store.catalog import Catalog
-from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import Manifest, Suspicion, as_line
 from wolfscale.backup.store.suspects import against
 from wolfscale.backup.uploader.orders import Orders, Schedule
@@ -51,8 +50,8 @@ def test_each_uploader_is_compared_until_one_of_its_own_backups_says_so() -> Non
 
 
 def test_suspicion_outlasts_the_backups_that_it_names_while_it_covers_a_later_one() -> None:
-    assert FOUND.name not in expired(store_with(backup(3)), now=START + 1000, keep=1)
-    assert FOUND.name in expired(store_with(backup(3), COMPARED), now=START + 1000, keep=1)
+    assert FOUND.name not in expired_files(store_with(backup(3)), now=START + 1000, keep=1)
+    assert FOUND.name in expired_files(store_with(backup(3), COMPARED), now=START + 1000, keep=1)
 
 
 def test_only_an_operator_ends_the_suspicion_of_a_member_that_is_alone() -> None:
@@ -70,4 +69,4 @@ def test_acceptance_expires_with_its_suspicion() -> None:
     for later, is_expired in (([backup(3)], False), ([backup(3), COMPARED], True)):
         catalog = store_with(*later)
         catalog.sizes[FOUND.acceptance] = 1
-        assert (FOUND.acceptance in expired(catalog, now=START + 1000, keep=1)) == is_expired
+        assert (FOUND.acceptance in expired_files(catalog, now=START + 1000, keep=1)) == is_expired

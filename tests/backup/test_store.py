@@ -4,6 +4,7 @@ import hashlib
 import http.server
 import os
 import random
+import shutil
 import threading
 import time
 import tracemalloc
@@ -22,7 +23,7 @@ from wolfscale.backup.archive import WrittenFile
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store import download
 from wolfscale.backup.store.clusters import own_directory, read_catalog
-from wolfscale.backup.store.expiry import expired
+from wolfscale.backup.store.expiry import Expiry, Retention, expired
 from wolfscale.backup.store.names import Suspicion, TermMark, as_line, manifest_name
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.uploader import spool
@@ -134,7 +135,7 @@ async def test_changes_fail_while_the_directory_is_gone_and_work_when_it_is_back
     changes = (
         (directory.add_log, WrittenFile(path=tmp_path / "log", after=backup(1).last, last=backup(4).last)),
         (directory.add_suspicion, Suspicion(id="a", reason="", backups=())),
-        (directory.delete, ["old"]),
+        (directory.expire, Expiry(files=["old"], without_log=[])),
     )
     away = await trio.Path(place).rename(tmp_path / "away")
     await directory.refresh(OURS, now=True)
@@ -237,6 +238,23 @@ async def filled(directory: ClusterDirectory, backups, files) -> Path:
     return place
 
 
+@pytest.mark.parametrize("lost", ["backups", "manifests", "log", "."])
+async def test_check_notices_lost_files_and_otherwise_reads_nothing_anew(store, tmp_path, monkeypatch, lost):
+    monkeypatch.setattr("wolfscale.backup.uploader.directory.SECONDS_A_LOG_FILE", 0 if lost == "log" else 1e9)
+    directory = ClusterDirectory(store, tmp_path)
+    place = await filled(directory, [backup(1)], [log(1, 9)])
+    await directory.refresh(OURS, now=True)
+    whole = directory.catalog
+    for _ in range(2):
+        await directory.check()
+        await directory.refresh(OURS)
+        assert directory.catalog is whole
+    shutil.rmtree(place / lost)
+    await directory.check()
+    await directory.refresh(OURS)
+    assert [span.last.sequence for span in directory.catalog.spans()] == [1] * (lost == "log")
+
+
 @pytest.mark.mariadb
 @pytest.mark.parametrize(("committed", "problem"), [(20, "has caught up"), (7, "move that directory away")])
 async def test_store_is_blamed_for_being_ahead_only_if_the_leader_lacks_its_end(
@@ -278,7 +296,7 @@ async def test_expired_files_are_deleted_and_the_rest_is_listed(
     directory = ClusterDirectory(store, tmp_path)
     place = await filled(directory, backups, files)
     await directory.refresh(OURS, now=True)
-    await directory.delete(expired(directory.catalog, now=START + 100, keep=30))
+    await directory.expire(expired(directory.catalog, Retention(seconds=30), now=START + 100))
     left = read_catalog(store.within(place.name))
     assert (left.backups, left.files) == (backups[1:], files[1:])
     with pytest.raises(SystemExit, match="0"):

@@ -30,7 +30,14 @@ def test_compared_keys_are_chosen_in_every_section() -> None:
     assert compared["proxy"] >= {"consistency", "transaction_replay", "max_staleness_seconds", "require_tls"}
     assert compared["proxy"] >= {"user_consistency", "users_without_fallback"}
     assert compared["api"] == {"allowed_origins", "max_body_kb", "serve_data", "allow_unencrypted_tokens"}
-    assert compared["backup"] == {"every_hours", "at_utc", "keep_days", "archive_every_seconds"}
+    assert compared["backup"] == {
+        "every_hours",
+        "at_utc",
+        "keep_days",
+        "keep_weeks",
+        "keep_months",
+        "archive_every_seconds",
+    }
 
 
 def test_machine_of_another_size_with_its_own_secrets_agrees() -> None:

@@ -30,7 +30,7 @@ ADDED_BY = {
     "read": "/query /ids",
     "write": "/write/insert /write/update /write/delete /write/batch",
     "admin": "/write/ddl /cluster/leader /cluster/remove /cluster/verify /cluster/verify/report "
-    "/cluster/repair /cluster/repair/report /cluster/accept-skipped",
+    "/cluster/repair /cluster/repair/report /cluster/accept-skipped /cluster/backup /cluster/backup/report",
 }
 RIGHTS = list(ADDED_BY)
 

@@ -5,6 +5,7 @@ from fastapi import FastAPI
 from wolfscale import __version__
 from wolfscale.api.problems import ProblemBody
 from wolfscale.api.routes import (
+    backups,
     dashboard,
     dashboard_data,
     data,
@@ -26,6 +27,7 @@ ROUTERS = (
     leader.router,
     members.router,
     verification.router,
+    backups.router,
     statements.router,
     data.router,
     ids.router,

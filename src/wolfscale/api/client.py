@@ -2,10 +2,12 @@
 
 import math
 from typing import Any
+from urllib.parse import quote
 
 import trio
 from pydantic import BaseModel, RootModel
 
+from wolfscale.api.backups import BackupFailed, BackupReport
 from wolfscale.api.calls import (
     CHUNK_BYTES,
     DEFAULT_TIMEOUT_SECONDS,
@@ -25,6 +27,7 @@ from wolfscale.common.reports.statements import StatementOrder, StatementReport
 
 _STATEMENTS_SECONDS = 10.0
 _VERIFIER_SECONDS = 30.0
+_BACKUP_SECONDS = 30.0
 _NO_ACCESS = Access()
 
 
@@ -155,6 +158,21 @@ async def ask_verifier[Model: BaseModel](
         endpoint, path, access=access, timeout_seconds=_VERIFIER_SECONDS, body=body and body.model_dump()
     )
     return _changed(model, VerifyFailed, endpoint, response, access)
+
+
+async def start_backup(endpoint: str, *, access: Access, is_full: bool) -> BackupReport:
+    """Ask for a backup; raise the errors of `ask`, `TokenRefusedError`, or `BackupFailed`."""
+    response = await ask(
+        endpoint, "/cluster/backup", access=access, timeout_seconds=_BACKUP_SECONDS, body={"full": is_full}
+    )
+    return _changed(BackupReport, BackupFailed, endpoint, response, access)
+
+
+async def fetch_backup_report(endpoint: str, job: str, *, access: Access) -> BackupReport:
+    """Fetch the progress of a backup; raise the errors of `start_backup`."""
+    path = f"/cluster/backup/report?id={quote(job)}"
+    response = await ask(endpoint, path, access=access, timeout_seconds=_BACKUP_SECONDS)
+    return _changed(BackupReport, BackupFailed, endpoint, response, access)
 
 
 def _changed[Model: BaseModel](

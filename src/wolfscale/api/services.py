@@ -6,6 +6,7 @@ from typing import Protocol
 
 from prometheus_client import CollectorRegistry
 
+from wolfscale.api.backups import BackupTaker
 from wolfscale.api.balancers import Balancers
 from wolfscale.api.dashboard_models import Event, History
 from wolfscale.api.data.messages import DataService
@@ -82,6 +83,7 @@ class Services:
         leader_changes: returns objects with the fields of `LeaderChange`; None if there is no cluster.
         members: removes members; None if there is no cluster.
         verifier: compares and repairs the members' data; None if there is no cluster.
+        backups: takes backups on request; None if there is no cluster.
         statements: the source of the statistics by digest; None if there is no cluster.
         refusal: returns why a replaced node serves no data, or else None; None if there is no cluster.
     """
@@ -99,6 +101,7 @@ class Services:
     leader: LeaderSwitch | None = None
     members: MemberRemover | None = None
     verifier: DataVerifier | None = None
+    backups: BackupTaker | None = None
     statements: StatementSource | None = None
     leader_changes: Callable[[], Awaitable[Sequence[object]]] | None = None
     refusal: Callable[[], Awaitable[str | None]] | None = None

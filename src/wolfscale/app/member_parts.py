@@ -298,6 +298,7 @@ class MemberParts:
             leader_changes=self.node.leader_history.changes,
             members=self._removals,
             verifier=self._verifications,
+            backups=self.backups.wished,
             statements=self._statements,
             side_tasks=self.side_tasks,
             refusal=self.takeovers.refusal,

@@ -8,14 +8,23 @@ class BackupError(WolfScaleError):
 
 
 class BackupUnreadable(BackupError):
-    """The given file is not a backup, or is incomplete or damaged."""
+    """The given file is not a backup, or is incomplete or damaged.
+
+    Attributes:
+        name: the backup at fault, which may be the base of the one that was wanted.
+    """
 
     def __init__(self, name: str, why: str) -> None:
+        self.name = name
         super().__init__(f"{name} {why}")
 
 
 class BackupNotWritten(BackupError):
     """A backup failed, and any part of it that was written is useless."""
+
+
+class FullBackupNeeded(BackupNotWritten):
+    """A differential backup was given up, since it is impossible or a full one is better."""
 
 
 class ArchiveUnusable(BackupError):

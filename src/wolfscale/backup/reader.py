@@ -2,7 +2,7 @@
 
 import hashlib
 import zlib
-from collections.abc import Iterator
+from collections.abc import Generator
 from typing import BinaryIO
 
 import lz4.block
@@ -34,6 +34,7 @@ class BackupReader:
         name: the backup's name in messages.
 
     Attributes:
+        name: that name.
         version: the version of the file's format.
         header: the file's header.
         end: the file's end part; None until `pieces` is exhausted.
@@ -50,7 +51,7 @@ class BackupReader:
         self.checksum = ""
         self.stored_bytes = 0
         self._file = file
-        self._name = name
+        self.name = name
         self._sum = hashlib.sha256()
         self.version = self._read_version()
         kind, body = self._read_part()
@@ -58,13 +59,21 @@ class BackupReader:
             raise self._damaged()
         self.header = self._decode(body, Header)
 
-    def pieces(self) -> Iterator[bytes]:
-        """Yield the backup's xbstream data piece by piece; it is verified only after the last piece.
+    def pieces(self) -> Generator[bytes]:
+        """Yield a full backup's xbstream data piece by piece; it is verified only after the last piece.
 
         Raises:
-            BackupUnreadable: the file is damaged or truncated.
+            BackupUnreadable: the file is damaged or truncated, or is a differential backup.
             OSError: the file cannot be read.
         """
+        if (base := self.header.base) is not None:
+            raise BackupUnreadable(
+                self.name, f"is a differential backup: name the store that has it and its base, {base.name}"
+            )
+        yield from self.records()
+
+    def records(self) -> Generator[bytes]:
+        """Yield the file's data in pieces, which in a differential backup are its records; see `pieces`."""
         size = 0
         while True:
             kind, body = self._read_part()
@@ -77,13 +86,13 @@ class BackupReader:
             raise self._damaged()
         end = self._decode(body, End)
         expected = self._sum.digest()
-        if self._read(DIGEST_BYTES) != expected or end.data_bytes != size:
+        if self._read(DIGEST_BYTES) != expected or (self.header.base is None and end.data_bytes != size):
             raise BackupUnreadable(
-                self._name, "is damaged: each part is intact, but together they are not what was written"
+                self.name, "is damaged: each part is intact, but together they are not what was written"
             )
         if self._file.read(1):
             raise BackupUnreadable(
-                self._name, f"is damaged: something follows its end, which is at byte {self.stored_bytes}"
+                self.name, f"is damaged: something follows its end, which is at byte {self.stored_bytes}"
             )
         self.checksum = self._sum.hexdigest()
         self.end = end
@@ -91,12 +100,12 @@ class BackupReader:
     def _read_version(self) -> int:
         word = self._file.read(len(FIRST_WORD))
         if not word:
-            raise BackupUnreadable(self._name, "is empty")
+            raise BackupUnreadable(self.name, "is empty")
         if word != FIRST_WORD and FIRST_WORD.startswith(word):
             self._count(word)
             raise self._cut()
         if word != FIRST_WORD:
-            raise BackupUnreadable(self._name, "is not a backup made by `wolfscale backup`")
+            raise BackupUnreadable(self.name, "is not a backup made by `wolfscale backup`")
         self._count(word)
         line = self._file.readline(MAX_FIRST_LINE)
         self._count(line)
@@ -107,7 +116,7 @@ class BackupReader:
         version = int(line)
         if version > VERSION:
             raise BackupUnreadable(
-                self._name,
+                self.name,
                 f"has format {version}, and this WolfScale reads formats up to {VERSION}: use a newer one",
             )
         return version
@@ -149,10 +158,10 @@ class BackupReader:
 
     def _cut(self) -> BackupUnreadable:
         return BackupUnreadable(
-            self._name,
+            self.name,
             f"is truncated: it ends after {self.stored_bytes} bytes. The backup, or the copying of its "
             "file, was interrupted",
         )
 
     def _damaged(self) -> BackupUnreadable:
-        return BackupUnreadable(self._name, f"is damaged before byte {self.stored_bytes}")
+        return BackupUnreadable(self.name, f"is damaged before byte {self.stored_bytes}")

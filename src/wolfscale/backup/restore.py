@@ -12,6 +12,7 @@ import trio
 from wolfscale.backup import sequences
 from wolfscale.backup.errors import ArchiveUnusable, LogBroken, RestoreRefused, first_error
 from wolfscale.backup.format import Header
+from wolfscale.backup.joining import JoinedReader
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restored_server import RestoredServer
 from wolfscale.backup.selection import Selection, Until
@@ -108,7 +109,7 @@ class Plan:
         disables_events: whether all scheduled events are disabled.
     """
 
-    reader: BackupReader
+    reader: BackupReader | JoinedReader
     size: int = 0
     log_after: Callable[[Gtid], Log] | None = None
     until: Until = field(default_factory=Until)
@@ -289,6 +290,8 @@ async def _unpack(plan: Plan, server: ManagedServer, target: Path, observer: Obs
                 await sink.send_all(piece)
     except trio.BrokenResourceError as error:
         raise cannot_unpack(target) from error
+    finally:
+        pieces.close()
     observer.step("making the data consistent")
     await prepare_copy(backup, target, memory_mb=server.options.buffer_pool_mb)
     await trio.to_thread.run_sync(mark_tables, target, plan.reader.header.server_version)

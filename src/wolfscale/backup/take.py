@@ -23,6 +23,8 @@ from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.backup_programs import RunningServer, beside, send_files
 from wolfscale.replication.server_errors import CloneFailed
 
+MakeWriter = Callable[[BinaryIO, Header], BackupWriter]
+
 ROLE_SECONDS = 5.0
 """A backup polls the server's role this often, so that a backup of hours does not fail only at its end."""
 
@@ -100,6 +102,7 @@ async def take(
     open_log: OpenOwnLog | None = None,
     knows_position: bool = True,
     clock: Callable[[], float] = time.time,
+    make_writer: MakeWriter = BackupWriter,
     on_progress: Callable[[BackupWriter], None],
 ) -> Taken:
     """Write a backup of a running server into a file, while the server keeps working.
@@ -114,6 +117,7 @@ async def take(
         open_log: opens a stream of that member's log; None for a server without a node.
         knows_position: whether the GTID position that the server reports can be trusted.
         clock: returns the time by which the cluster's transactions are dated.
+        make_writer: returns the writer for the file and the header, and so decides the kind of backup.
         on_progress: a function that is called after each write, from another thread.
 
     Raises:
@@ -133,7 +137,7 @@ async def take(
         settings=settings,
     )
     with _duplicate(file) as output:
-        writer = await trio.to_thread.run_sync(BackupWriter, output, header, abandon_on_cancel=True)
+        writer = await trio.to_thread.run_sync(make_writer, output, header, abandon_on_cancel=True)
 
         def write(piece: bytes) -> None:
             writer.write(piece)

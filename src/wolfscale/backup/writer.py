@@ -28,7 +28,7 @@ class BackupWriter:
         self._file = file
         self._sum = hashlib.sha256()
         self._piece = bytearray()
-        self._write(first_line())
+        self._write(first_line(header))
         self._write_part(Kind.HEADER, msgspec.json.encode(header))
 
     def write(self, data: bytes) -> None:
@@ -38,10 +38,7 @@ class BackupWriter:
             OSError: the file cannot be written.
         """
         self.data_bytes += len(data)
-        self._piece += data
-        while len(self._piece) >= PIECE_BYTES:
-            self._write_part(Kind.DATA, lz4.block.compress(bytes(self._piece[:PIECE_BYTES])))
-            del self._piece[:PIECE_BYTES]
+        self._store(data)
 
     def finish(self, end: End) -> str:
         """Write the end part and the SHA-256, without which the file is not a valid backup.
@@ -52,12 +49,21 @@ class BackupWriter:
         Raises:
             OSError: the file cannot be written.
         """
-        if self._piece:
-            self._write_part(Kind.DATA, lz4.block.compress(bytes(self._piece)))
+        self._end_data()
         self._write_part(Kind.END, msgspec.json.encode(end))
         self._write(self._sum.digest())
         self._file.flush()
         return self._sum.hexdigest()
+
+    def _store(self, data: bytes) -> None:
+        self._piece += data
+        while len(self._piece) >= PIECE_BYTES:
+            self._write_part(Kind.DATA, lz4.block.compress(bytes(self._piece[:PIECE_BYTES])))
+            del self._piece[:PIECE_BYTES]
+
+    def _end_data(self) -> None:
+        if self._piece:
+            self._write_part(Kind.DATA, lz4.block.compress(bytes(self._piece)))
 
     def _write_part(self, kind: Kind, body: bytes) -> None:
         self._write(PART.pack(kind, len(body), zlib.crc32(body)))

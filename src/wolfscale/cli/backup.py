@@ -3,28 +3,32 @@
 import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import trio
 import typer
 
 from wolfscale.backup import places
-from wolfscale.backup.errors import LogBroken
+from wolfscale.backup.errors import BackupUnreadable, LogBroken
+from wolfscale.backup.joining import JoinedReader
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import Restored, may_differ
 from wolfscale.backup.selection import Selection, Until
-from wolfscale.backup.store.catalog import size_of
+from wolfscale.backup.store.catalog import Catalog, size_of
 from wolfscale.backup.store.choice import Choice, choose
+from wolfscale.backup.store.names import Manifest
 from wolfscale.backup.store.stored_cluster import StoredCluster
-from wolfscale.backup.store.suspects import suspect_ranges
+from wolfscale.backup.store.suspects import of_restore, suspect_ranges
 from wolfscale.backup.take import Taken, take
 from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
-from wolfscale.cli import backup_status, drill
+from wolfscale.cli import backup_now, backup_status, drill
 from wolfscale.cli.backup_source import Source, find_server
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.scratch import DIRECTORY
 from wolfscale.cli.common.store import (
     BackupNameOption,
     TargetArgument,
@@ -48,7 +52,7 @@ class _BackupGroup(DefaultCommandGroup):
 
 command = typer.Typer(
     cls=_BackupGroup,
-    help="Back up all of the cluster's data, show or list the automatic backups, verify one, or try a "
+    help="Back up all of the cluster's data; start, show or list the automatic backups; verify one, or try a "
     "restore. `wolfscale backup DIR` is short for `wolfscale backup create DIR`.",
     no_args_is_help=True,
     add_completion=False,
@@ -124,6 +128,9 @@ def _tell(line: str) -> None:
     typer.echo(line, err=True)
 
 
+command.command("now", short_help="Take a backup into the target of the automatic backups.")(
+    backup_now.command
+)
 command.command("status", short_help="Show the status of the automatic backups.")(backup_status.command)
 
 
@@ -136,12 +143,23 @@ def list_backups(target: TargetArgument = None, config: ConfigOption = None) -> 
     for cluster in stored_clusters(open_target(target, config)):
         typer.echo(str(cluster))
         for backup in cluster.catalog.backups:
-            size, ended = shown_size(backup.stored_bytes), shown_time(backup.ended_at)
-            typer.echo(f"  {backup.name}  ended {ended}, up to transaction {backup.last}, {size}")
+            typer.echo(printable(f"  {backup.name}  {_listed(cluster.catalog, backup)}"))
         typer.echo(f"  {shown_size(size_of(cluster.catalog.files))} of log")
         for each in suspect_ranges(cluster.catalog):
             first, last = map(shown_time, each.times)
             typer.echo(printable(f"  from {first} to {last}, {may_differ(each.tables, each.reason)}"))
+
+
+def _listed(catalog: Catalog, backup: Manifest) -> str:
+    kind = f"differential on {backup.base}" if backup.base else "full"
+    size, ended = shown_size(backup.stored_bytes), shown_time(backup.ended_at)
+    words = f"ended {ended}, up to transaction {backup.last}, {size}, {kind}"
+    if catalog.has_log(backup):
+        return words
+    suspect = (
+        may_differ(each.tables, each.reason) for each in of_restore(catalog, backup, backup.last.sequence)
+    )
+    return "; ".join([words, "restores only that moment, with --backup", *suspect])
 
 
 command.command("drill", short_help="Prove that the automatic backups can be restored.")(drill.command)
@@ -158,12 +176,18 @@ def verify(
         ),
     ],
     name: BackupNameOption = None,
+    directory: Annotated[
+        Path | None,
+        typer.Option(
+            "--directory", metavar="DIR", help=f"Where a differential backup has room. Default: {DIRECTORY}."
+        ),
+    ] = None,
     config: ConfigOption = None,
 ) -> None:
     """Read a whole backup and say whether it is complete and undamaged, and what is in it; needs no server.
 
-    Of a target it reads the log after the backup too. Exits with 1 when either is not whole, or a restore
-    would be suspect; the message names the cause.
+    Of a target it also reads the base of a differential backup, and the log after the backup. Exits with 1
+    when one of them is not whole, or a restore would be suspect; the message names the cause.
     """
     with Steps() as steps:
         if not is_store(backup, backup_name=name):
@@ -172,16 +196,22 @@ def verify(
         else:
             cluster = only_cluster(open_store(backup, config))
             chosen = choose(cluster.catalog, Until(), name)
-            with cluster.open(chosen.backup, None) as file:
-                facts = _read_backup(
-                    BackupReader(file, chosen.backup.name), chosen.backup.stored_bytes, steps
-                )
+            # The temporary directory may be in memory, which suffices only for a few parts at a time.
+            scratch = directory or (DIRECTORY if chosen.backup.base else None)
+            try:
+                with cluster.reader(chosen.backup, scratch) as reader:
+                    facts = _read_backup(reader, cluster.read_bytes(chosen.backup), steps)
+            except BackupUnreadable as error:
+                raise CommandError(
+                    str(error),
+                    next_step="run `wolfscale backup now --full`, so that no later backup needs it",
+                ) from error
             facts.append(("log", _read_log(cluster, chosen, steps)))
     for what, value in facts:
         typer.echo(f"{what:<18}{value}")
 
 
-def _read_backup(reader: BackupReader, size: int, steps: Steps) -> list[tuple[str, str]]:
+def _read_backup(reader: BackupReader | JoinedReader, size: int, steps: Steps) -> list[tuple[str, str]]:
     for _ in reader.pieces():
         steps.progress(reader.stored_bytes, size)
     return list(_described(reader))
@@ -208,14 +238,18 @@ def _read_log(cluster: StoredCluster, chosen: Choice, steps: Steps) -> str:
             next_step="delete a damaged file: within an hour a running cluster uploads its transactions "
             "again, or takes a new backup",
         )
+    if not cluster.catalog.has_log(chosen.backup):
+        return "none: it has expired"
     return f"whole up to {selection.last}, {shown_size(size_of(chosen.files))}"
 
 
-def _described(reader: BackupReader) -> Iterator[tuple[str, str]]:
+def _described(reader: BackupReader | JoinedReader) -> Iterator[tuple[str, str]]:
     header, end = reader.header, reader.end
     assert end is not None
     yield "backup", "whole"
     yield "format", str(reader.version)
+    if header.base is not None:
+        yield "base", f"{header.base.name}, whole, and counted in the compressed size"
     yield "last transaction", end.gtid or "unknown: its cluster had lost its majority"
     yield "taken", f"{datetime.fromtimestamp(end.ended_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
     yield "from", f"{header.node}, WolfScale {header.wolfscale_version}"

@@ -67,13 +67,14 @@ def command(
     settings, store = read_if_any(config), open_target(target, config)
     database = settings.database if settings is not None else DatabaseConfig()
     options = scratch_options(settings, buffer_pool_mb)
-    leader, cluster = _leader(settings, no_compare=no_compare), only_cluster(store)
+    cluster = only_cluster(store)
+    choice = choose(cluster.catalog, Until(), name)
+    leader = _leader(settings, no_compare=no_compare, has_log=cluster.catalog.has_log(choice.backup))
     # The uploader must be able to read the report, and the server the keys of encrypted tables.
     if store.is_directory or settings is not None:
         become_owner(
             Path(cluster.directory.path) if settings is None or store.is_directory else settings.data_dir
         )
-    choice = choose(cluster.catalog, Until(), name)
     typer.echo(str(cluster), err=True)
     logs.configure(level=logging.WARNING)
     interrupt_on_signals()
@@ -140,10 +141,14 @@ def _advice(result: Result, cluster: StoredCluster, backup: Manifest, *, is_reco
     return "fix that, and run the drill again; `wolfscale status` shows whether uploads fail"
 
 
-def _leader(settings: Config | None, *, no_compare: bool) -> AbstractAsyncContextManager[OpenLeader | str]:
+def _leader(
+    settings: Config | None, *, no_compare: bool, has_log: bool
+) -> AbstractAsyncContextManager[OpenLeader | str]:
     """Yield the way to the leader, or the reason why the copy is not compared."""
     if no_compare:
         return nullcontext("--no-compare was given")
+    if not has_log:
+        return nullcontext("the log after this backup has expired")
     if settings is None:
         return nullcontext("this machine has no configuration of the cluster")
     try:

@@ -16,6 +16,7 @@ import typer
 from wolfscale.app.node.database import build_external_server
 from wolfscale.backup import places
 from wolfscale.backup.archive import open_archive
+from wolfscale.backup.errors import BackupUnreadable
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import UNFINISHED, Log, Plan, Restored, restore
 from wolfscale.backup.selection import Until, files_after
@@ -24,6 +25,7 @@ from wolfscale.backup.store.catalog import size_of
 from wolfscale.backup.store.choice import Choice, choose
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.backup.times import shown_time
 from wolfscale.backup.uploader.spool import SPOOL, emptied
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
@@ -243,19 +245,25 @@ def _restore_from(
     """Restore from a target, and return the flaws of the data."""
     cluster = only_cluster(store)
     chosen = announced_choice(cluster, until, name)
-    with (
-        emptied(settings.data_dir / SPOOL) as spool,
-        cluster.plan(chosen, spool, apply_threads=settings.database.apply_threads) as plan,
-    ):
-        return cluster.flaws(chosen, _restore(replace(plan, disables_events=disables_events), settings))
+    try:
+        with (
+            emptied(settings.data_dir / SPOOL) as spool,
+            cluster.plan(chosen, spool, apply_threads=settings.database.apply_threads) as plan,
+        ):
+            return cluster.flaws(chosen, _restore(replace(plan, disables_events=disables_events), settings))
+    except BackupUnreadable as error:
+        advice = f"name an earlier backup than {error.name} with --backup; `wolfscale backup list` shows them"
+        raise CommandError(str(error), next_step=advice) from error
 
 
 def announced_choice(cluster: StoredCluster, until: Until, name: str | None) -> Choice:
     """Choose a backup and the log after it, and name them and their known flaws on standard error."""
     chosen = choose(cluster.catalog, until, name)
-    typer.echo(
-        f"{cluster}\nrestoring {chosen.backup.name}, and {shown_size(size_of(chosen.files))} of log", err=True
-    )
+    backup, log = chosen.backup, f"and {shown_size(size_of(chosen.files))} of log"
+    if not cluster.catalog.has_log(backup):
+        log = f"which is kept without a log, and has the data of {shown_time(backup.ended_at)}"
+    base = f" on its base {backup.base}" if backup.base else ""
+    typer.echo(f"{cluster}\nrestoring {backup.name}{base}, {log}", err=True)
     if chosen.instead_of is not None:
         typer.echo(f"{chosen.instead_of.name} is newer but suspect; --backup selects it anyway", err=True)
     for flaw in cluster.flaws(chosen, Restored(last=chosen.last, stopped=until != Until())):

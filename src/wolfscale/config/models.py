@@ -675,6 +675,18 @@ class BackupConfig(Section):
         default="03:00", description="The time of day, in UTC, from which `every_hours` counts."
     )
     keep_days: int = Field(default=14, ge=1, le=3650, description="How long each moment stays restorable.")
+    keep_weeks: int = Field(
+        default=0,
+        ge=0,
+        le=520,
+        description="Keep a full backup of each week for so many weeks, without the log.",
+    )
+    keep_months: int = Field(
+        default=0,
+        ge=0,
+        le=1200,
+        description="Keep a full backup of each month for so many months, without the log.",
+    )
     archive_every_seconds: int = Field(
         default=30, ge=1, le=60, description="The time between two uploads of the log."
     )

@@ -16,7 +16,7 @@ _RELOADABLE: Final = {
     "proxy": "server_connections proxy_protocol_networks write_wait_ms drain_seconds read_wait_ms "
     "consistency user_consistency users_without_fallback local_transaction_reads max_lag "
     "max_staleness_seconds require_tls",
-    "backup": "every_hours at_utc keep_days archive_every_seconds",
+    "backup": "every_hours at_utc keep_days keep_weeks keep_months archive_every_seconds",
 }
 RELOADABLE: Final = tuple((section, key) for section, keys in _RELOADABLE.items() for key in keys.split())
 """A reload applies these keys. Their users must look them up in `Reloader.current`, or follow it."""

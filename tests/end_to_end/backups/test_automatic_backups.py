@@ -12,7 +12,7 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
+from tests.support.cluster.backups import backing_up, planned, uploader_processes, wait_backup, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.scraping import scrape
 from tests.support.cluster.under_test import ClusterUnderTest
@@ -52,17 +52,6 @@ class Writer:
     async def wait_more(self, count: int) -> None:
         wanted = len(self.acknowledged) + count
         await until(lambda: len(self.acknowledged) >= wanted, f"{count} more rows")
-
-
-def uploader_processes(cluster: ClusterUnderTest, number: int) -> list[int]:
-    node = cluster.process_id(number)
-    children = Path(f"/proc/{node}/task/{node}/children").read_text().split()
-    found = []
-    for child in children:
-        with suppress(OSError):
-            if b"backups.process" in Path(f"/proc/{child}/cmdline").read_bytes():
-                found.append(int(child))
-    return found
 
 
 def number_of(name: str) -> int:

@@ -2,7 +2,8 @@
 
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 
 import trio
 
@@ -34,6 +35,17 @@ async def planned(nodes: int, settings: Settings) -> AsyncIterator[ClusterUnderT
         with trio.CancelScope(shield=True):
             await cluster.stop()
         cluster.remove_files()
+
+
+def uploader_processes(cluster: ClusterUnderTest, number: int) -> list[int]:
+    node = cluster.process_id(number)
+    children = Path(f"/proc/{node}/task/{node}/children").read_text().split()
+    found = []
+    for child in children:
+        with suppress(OSError):
+            if b"backups.process" in Path(f"/proc/{child}/cmdline").read_bytes():
+                found.append(int(child))
+    return found
 
 
 async def wait_backup(

@@ -69,6 +69,8 @@ RULES: Final = (
     *_rules(Scope.WRITE, "POST", "/write/insert", "/write/update", "/write/delete", "/write/batch"),
     *_rules(Scope.ADMIN, "POST", "/write/ddl", "/cluster/leader", "/cluster/remove"),
     *_rules(Scope.ADMIN, "POST", "/cluster/verify", "/cluster/repair", "/cluster/accept-skipped"),
+    *_rules(Scope.ADMIN, "POST", "/cluster/backup"),
+    *_rules(Scope.ADMIN, "GET", "/cluster/backup/report"),
     # A report names accounts and keys.
     *_rules(Scope.ADMIN, "GET", "/cluster/verify/report", "/cluster/repair/report"),
 )

@@ -21,7 +21,7 @@ from wolfscale.cluster.links.leader_session import open_log
 from wolfscale.host.child_messages import decoded
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.replication.mariadb.filesystem import describe_fault
-from wolfscale.replication.members.backups import UploaderReport
+from wolfscale.replication.members.backups import BackupOutcome, UploaderReport
 
 
 def main() -> None:
@@ -39,12 +39,15 @@ async def _run() -> None:
         with suppress(StopAsyncIteration, trio.BrokenResourceError), ExitStack() as stack:
             options = decoded(await anext(lines), UploaderOptions)
             async for line in lines:
+                orders = decoded(line, Orders)
                 try:
                     stack.enter_context(emptied(options.spool))
                 except OSError as error:
-                    await send_line(to_node, UploaderReport(problem=describe_fault(error, options.spool)))
+                    problem = describe_fault(error, options.spool)
+                    outcomes = {each.id: BackupOutcome(problem=problem) for each in orders.wishes}
+                    await send_line(to_node, UploaderReport(problem=problem, outcomes=outcomes))
                 else:
-                    await _keep(options, decoded(line, Orders), lines, to_node)
+                    await _keep(options, orders, lines, to_node)
                     break
 
 

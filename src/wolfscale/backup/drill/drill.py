@@ -111,7 +111,7 @@ class DrillRun:
             error = first_error(group)
             result.failures += str(error).split("\n")
             if isinstance(error, BackupUnreadable):
-                result.suspicions.append(_suspicion("a drill found the backup damaged", [backup.name]))
+                result.suspicions.append(_suspicion("a drill found the backup damaged", [error.name]))
         if result.wrong or result.misfits:
             await self._suspect_member(result)
         return result

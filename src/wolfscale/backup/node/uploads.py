@@ -8,7 +8,8 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale.backup.node.options import UploaderOptions
-from wolfscale.backup.store.names import TermMark
+from wolfscale.backup.node.wished_backups import WishedBackups
+from wolfscale.backup.store.names import VERSION, TermMark
 from wolfscale.backup.uploader.appointment import best_uploader, may_back_up
 from wolfscale.backup.uploader.comparisons import RequestedComparisons
 from wolfscale.backup.uploader.orders import DAY_SECONDS, Orders, Schedule, Source
@@ -51,6 +52,9 @@ class BackupDuty:
         node: the Raft node.
         announcement: the object that adds that part to the node's notices.
         server: the node's MariaDB and its lifecycle; None on a witness, which is never the uploader.
+
+    Attributes:
+        wished: the backups that operators ask for.
     """
 
     def __init__(
@@ -75,8 +79,9 @@ class BackupDuty:
         self._ends = logs.Repetition()
         target = config.backup.target if server is not None else None
         announcement.backups = BackupNotice(
-            target=target or "", archive_seconds=config.backup.archive_every_seconds
+            target=target or "", archive_seconds=config.backup.archive_every_seconds, store_format=VERSION
         )
+        self.wished = WishedBackups(node, announcement, server[1] if server else None, self._may_back_up)
 
     @property
     def _own(self) -> BackupNotice:
@@ -138,8 +143,9 @@ class BackupDuty:
         if report.restorable is not None and not report.problem:
             self._note(gave_up_at=0.0)
         self._requests = report.requests  # no peer needs them, and a notice has little room
+        self.wished.take(report.outcomes)
         restorable = report.restorable or self._own.report.restorable
-        self._note(report=replace(report, restorable=restorable, requests={}))
+        self._note(report=replace(report, restorable=restorable, requests={}, outcomes={}))
 
     async def _keep_while_appointed(self) -> None:
         while self._own.target:
@@ -150,10 +156,12 @@ class BackupDuty:
                     problem = f"its process cannot be started: {error}"
                 if self._own.keeps:
                     self._take_report(UploaderReport(problem=problem))
+                    self.wished.fail(problem)
                     if times := self._ends.times(problem):
                         log.warning("the backup uploader failed", reason=problem, times=times)
             if not self._own.keeps:
                 self._take_report(UploaderReport())
+                self.wished.drop()
             await sleep_aligned(TICK_SECONDS)
 
     async def _run_process(self) -> int:
@@ -226,13 +234,19 @@ class BackupDuty:
     def _is_alone(self) -> bool:
         return len(self._cluster.names_with_data()) == 1
 
+    def _may_back_up(self) -> bool:
+        assert self._server is not None
+        _, lifecycle = self._server
+        is_current = trio.current_time() < self._appointed_at + LEADERLESS_SECONDS
+        is_sure = lifecycle.serving and not lifecycle.is_in_doubt()
+        return is_current and is_sure and may_back_up(self._cluster.own, self._cluster.peers())
+
     def _orders(self, compared_for: tuple[str, ...]) -> Orders:
         assert self._server is not None
         database, lifecycle = self._server
         own, peers, backup = self._cluster.own, self._cluster.peers(), self._config.backup
-        is_current = trio.current_time() < self._appointed_at + LEADERLESS_SECONDS
         source = None
-        if is_current and lifecycle.serving and not lifecycle.is_in_doubt() and may_back_up(own, peers):
+        if self._may_back_up():
             source = Source(
                 socket_path=database.socket_path,
                 user=database.account.user,
@@ -250,6 +264,8 @@ class BackupDuty:
                 offset=backup.seconds_after_midnight,
                 keep=backup.keep_days * DAY_SECONDS,
                 archive_every=backup.archive_every_seconds,
+                weeks=backup.keep_weeks,
+                months=backup.keep_months,
             ),
             history=self._history(),
             history_at=self._history_at,
@@ -267,4 +283,9 @@ class BackupDuty:
             is_alone=self._is_alone,
             leader_ahead=self._leader_ahead,
             others_ahead=min(ahead.values(), default=None),
+            store_format=min(
+                (peer.notice.backups.store_format for peer in peers if peer.notice.backups.target),
+                default=VERSION,
+            ),
+            wishes=self.wished.waiting,
         )

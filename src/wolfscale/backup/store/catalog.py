@@ -7,6 +7,7 @@ from operator import attrgetter
 import msgspec
 
 from wolfscale.backup.store.names import (
+    FULL_VERSION,
     VERSION,
     LogFile,
     Manifest,
@@ -14,6 +15,7 @@ from wolfscale.backup.store.names import (
     drill_of,
     log_file,
     manifest_name,
+    without_log_name,
 )
 from wolfscale.backup.times import shown_time
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -50,7 +52,7 @@ class Catalog:
 
     Attributes:
         sizes: the size of each file, by its path.
-        backups: the complete backups, in the order of their last transactions.
+        backups: the complete backups that lack no base, in the order of their last transactions.
         files: the complete files of the log's archive, in the order of their first transactions.
         suspicions: what is recorded against the backups.
     """
@@ -64,20 +66,31 @@ class Catalog:
     def of(cls, sizes: Mapping[str, int], manifests: str, suspicions: str = "") -> Catalog:
         """Return the catalog for a listing and the joined records; what is incomplete is left out."""
         catalog = cls(sizes=dict(sizes), suspicions=list(_records(suspicions, Suspicion)))
-        for manifest in _records(manifests, Manifest):
-            catalog.add_backup(manifest)
+        whole = [each for each in _records(manifests, Manifest) if catalog._is_whole(each)]
+        bases = {"", *(each.name for each in whole if not each.base)}
+        catalog.backups = sorted(
+            (each for each in whole if each.base in bases), key=attrgetter("last.sequence", "ended_at")
+        )
         files = (file for name, size in sizes.items() if (file := log_file(name)) and file.size == size)
         catalog.files = sorted(files, key=attrgetter("after"))
         return catalog
 
-    def add_backup(self, backup: Manifest) -> None:
-        """Count a backup if the listing has its manifest and all of its parts."""
-        if backup.format != VERSION or not 0 < backup.parts <= len(self.sizes):
-            return
+    def _is_whole(self, backup: Manifest) -> bool:
+        """Return whether the listing has a backup's manifest and all of its parts."""
+        if backup.format != (VERSION if backup.base else FULL_VERSION):
+            return False
+        if not 0 < backup.parts <= len(self.sizes):
+            return False
         sizes = [self.sizes.get(name, 0) for name in backup.part_names]
-        if manifest_name(backup.name) in self.sizes and all(sizes) and sum(sizes) == backup.stored_bytes:
-            self.backups.append(backup)
-            self.backups.sort(key=lambda each: (each.last.sequence, each.ended_at))
+        return manifest_name(backup.name) in self.sizes and all(sizes) and sum(sizes) == backup.stored_bytes
+
+    def full_of(self, backup: Manifest) -> Manifest:
+        """Return the base of a differential backup, or a full backup itself."""
+        return next(each for each in self.backups if each.name == backup.base) if backup.base else backup
+
+    def has_log(self, backup: Manifest) -> bool:
+        """Return whether the log is to continue a backup; if not, that is kept for its own moment alone."""
+        return without_log_name(backup.name) not in self.sizes or backup == self.backups[-1]
 
     def add_file(self, file: LogFile) -> None:
         """Count a file of the log's archive that has been uploaded."""
@@ -92,7 +105,7 @@ class Catalog:
     def spans(self) -> list[Span]:
         """Return the spans, oldest first; the log between two of them is missing."""
         spans: list[Span] = []
-        for backup in self.backups:
+        for backup in filter(self.has_log, self.backups):
             if spans and backup.last.sequence <= spans[-1].last.sequence:
                 spans[-1].backups.append(backup)
             else:

@@ -11,6 +11,8 @@ from wolfscale.backup.store.suspects import of_restore
 from wolfscale.backup.times import shown_time
 from wolfscale.mysql.binlog.gtid import Gtid
 
+_OLDER = ". `wolfscale backup list` shows older backups, which --backup selects"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
@@ -39,12 +41,12 @@ def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
     Args:
         catalog: the cluster's backups, of which there is at least one.
         until: the point; without one, all of the log after the backup is chosen.
-        name: the backup to use; None for any.
+        name: the backup to use; None for any that the log continues.
 
     Raises:
         RestoreRefused: no backup is before the point, or the log does not reach it.
     """
-    backups = [backup for backup in catalog.backups if name in (None, backup.name)]
+    backups = [each for each in catalog.backups if (each.name == name if name else catalog.has_log(each))]
     if not backups:
         raise RestoreRefused(f"there is no complete backup {name}: `wolfscale backup list` shows the names")
     newest: Choice | None = None
@@ -58,9 +60,10 @@ def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
     if newest is not None:
         return newest
     point = shown_time(until.moment.timestamp()) if until.moment is not None else until.gtid
+    older = "" if all(map(catalog.has_log, catalog.backups)) else _OLDER
     raise RestoreRefused(
         f"{f'{name} and the log after it do' if name else 'the store does'} not reach {point}: the cluster "
-        f"is restorable {catalog.shown_times()}. Without --until, the newest state is restored"
+        f"is restorable {catalog.shown_times()}. Without --until, the newest state is restored{older}"
     )
 
 
@@ -73,7 +76,7 @@ def gap_after(catalog: Catalog, last: Gtid) -> str:
 
 
 def _from(catalog: Catalog, backup: Manifest, until: Until) -> Choice | None:
-    files = catalog.log_after(backup.last)
+    files = catalog.log_after(backup.last) if catalog.has_log(backup) else []
     if until == Until():
         return Choice(backup=backup, files=files, until=until)
     for count, file in enumerate(files, 1):

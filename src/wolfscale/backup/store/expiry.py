@@ -1,31 +1,63 @@
 """These pure functions say which files of a cluster's directory no restore needs any more."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import accumulate
 
 from wolfscale.backup.store.catalog import Catalog, first_second
 from wolfscale.backup.store.names import Manifest, backup_of, log_file, manifest_name, term_marks, upload_of
+from wolfscale.backup.store.suspects import of_restore
 
 
-def expired(
-    catalog: Catalog, *, now: float, keep: float, spare: int = 0, wanted: Collection[str] = ()
-) -> list[str]:
-    """Return the files that no restore within the retention needs; no backup may be under way.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retention:
+    """A retention says what is kept.
 
-    The newest backup that ended before the retention stays, with all that follows it. So does every file
-    that has another name than ours.
+    Attributes:
+        seconds: the time for which each moment stays restorable.
+        weeks: a full backup is kept of the newest week that has one, and of so many before; 0 for none.
+        months: the same for months.
+        spare: the number of newest backups that count as within `seconds`, whatever the time.
+    """
+
+    seconds: float
+    weeks: int = 0
+    months: int = 0
+    spare: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Expiry:
+    """An expiry deletes `files`, after it has marked the backups that stay although their log goes."""
+
+    files: list[str]
+    without_log: list[str]
+
+
+def expired(catalog: Catalog, retention: Retention, *, now: float, wanted: Collection[str] = ()) -> Expiry:
+    """Return what no restore within the retention needs; no backup may be under way.
+
+    The newest backup that ended before the retention stays, with all that follows it. So do the bases of
+    these, the weekly and monthly backups, and every file that has another name than ours.
 
     Args:
         catalog: the directory's files.
+        retention: what is kept.
         now: the time, in seconds since 1970.
-        keep: the retention in seconds.
-        spare: the number of backups after that one which stay, whatever the time.
         wanted: the ids of the suspicions that stay, since they would be recorded again.
     """
-    old = _old_backups(catalog.backups[: max(0, len(catalog.backups) - spare)], now, keep)
+    keep = retention.seconds
+    old = _old_backups(catalog.backups[: max(0, len(catalog.backups) - retention.spare)], now, keep)
     first = old[-1] if old else next(iter(catalog.backups), None)
-    kept = {each.name for each in catalog.backups[catalog.backups.index(first) :]} if first else set()
-    aged_before = min(kept) if old else ""
+    recent = {each.name: each for each in catalog.backups[catalog.backups.index(first) :]} if first else {}
+    aged_before = min(recent) if old else ""
+    kept = {
+        *recent,
+        *(each.base for each in recent.values() if each.base),
+        *_one_a_period(catalog, "%G-%V", retention.weeks),
+        *_one_a_period(catalog, "%Y-%m", retention.months),
+    }
     readable = {each.name for each in catalog.backups}
     needed = [(span.backups[0].last.sequence, span.last.sequence) for span in catalog.spans()]
     names = []
@@ -41,8 +73,24 @@ def expired(
             is_replaced = any(after <= file.after and file.last.sequence <= last for after, last in needed)
             if file.last.sequence <= first.last.sequence or (is_partial and is_replaced):
                 names.append(name)
-    # A store that forbids deletions is not asked for the sake of a few bytes.
-    return [*names, *_small_files(catalog, kept, now - keep, wanted)] if names else []
+    older = kept.difference(recent)
+    return Expiry(
+        # A store that forbids deletions is not asked for the sake of a few bytes.
+        files=[*names, *_small_files(catalog, kept, now - keep, wanted)] if names else [],
+        without_log=[each.name for each in catalog.backups if each.name in older and catalog.has_log(each)],
+    )
+
+
+def _one_a_period(catalog: Catalog, period: str, count: int) -> Iterator[str]:
+    """Yield the first full backup of each of the newest periods in UTC, or the first that is not suspect.
+
+    Only periods with a full backup count, so neither an outage nor a wrong clock makes these expire.
+    """
+    periods: dict[str, list[Manifest]] = {}
+    for backup in (each for each in catalog.backups if count and not each.base):
+        periods.setdefault(datetime.fromtimestamp(backup.began_at, UTC).strftime(period), []).append(backup)
+    for backups in list(periods.values())[-count - 1 :]:
+        yield min(backups, key=lambda each: bool(of_restore(catalog, each, each.last.sequence))).name
 
 
 def _old_backups(backups: list[Manifest], now: float, keep: float) -> list[Manifest]:

@@ -17,12 +17,15 @@ CLUSTER_PREFIX: Final = "cluster-"
 MANIFESTS: Final = "manifests"
 SUSPICIONS: Final = "suspect"
 DRILLS: Final = "drills"
-VERSION: Final = 1
+LOG: Final = "log"
+VERSION: Final = 2
 """The format version rises when an older WolfScale would misread a manifest or its backup's files."""
+FULL_VERSION: Final = 1
+"""Only the manifest of a differential backup needs a later version than this."""
 
 _TERM = re.compile(r"term-(\d{1,10})-([0-9a-f]+)", re.ASCII)
 _LOG = re.compile(r"log/(\d{1,20})-(\d{1,20})-(\d{1,10})-(\d{1,10})-(\d{1,20})-([0-9a-f]+)", re.ASCII)
-_PART = re.compile(r"backups/([\w.-]+)\.(\d{6,9})", re.ASCII)
+_PART = re.compile(r"backups/([\w.-]+)\.(\d{6,9}|hashes|without-log)", re.ASCII)
 _MANIFEST = re.compile(rf"{MANIFESTS}/([\w.-]+)\.json", re.ASCII)
 _DRILL = re.compile(rf"{DRILLS}/(\d{{1,11}})-(\d{{1,10}})-([a-z]+)-[0-9a-f]+", re.ASCII)
 _PARTIAL = re.compile(r"\.[0-9a-z]{8}\.partial$")
@@ -68,7 +71,7 @@ class LogFile:
     def name(self) -> str:
         """Return the file's path within its cluster's directory."""
         numbers = f"{self.after:012d}-{self.last.sequence:012d}-{self.last.server_id}-{self.time}-{self.size}"
-        return f"log/{numbers}-{self.tag}"
+        return f"{LOG}/{numbers}-{self.tag}"
 
 
 def log_file(name: str) -> LogFile | None:
@@ -85,7 +88,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """A manifest describes a backup in a store, and is written after all of the backup's parts.
 
     Attributes:
-        format: the `VERSION` of its writer.
+        format: `FULL_VERSION`, or `VERSION` for a differential backup.
         name: the backup's name, from `backup_name`.
         members: the names of the cluster's members, by which people tell clusters apart.
         last: the GTID of the backup's last transaction.
@@ -98,6 +101,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         data_bytes: the uncompressed size of the data; 0 until release 0.4.0.
         settings: the settings that the backup records; None until release 0.4.0.
         compared_for: the ids of the suspicions whose comparison had found the backup's member right.
+        base: the name of the full backup that a differential one depends on; empty for a full one.
+        hashes: the SHA-256 of the file with the hashes of a full backup's blocks; empty if it has none.
     """
 
     format: int
@@ -113,6 +118,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     data_bytes: int = 0
     settings: Settings | None = None
     compared_for: tuple[str, ...] = ()
+    base: str = ""
+    hashes: str = ""
 
     @property
     def member(self) -> str:
@@ -197,12 +204,22 @@ def part_name(backup: str, number: int) -> str:
     return f"backups/{backup}.{number:06d}"
 
 
+def hashes_name(backup: str) -> str:
+    """Return the path of the file with the hashes of a full backup's blocks."""
+    return f"backups/{backup}.hashes"
+
+
+def without_log_name(backup: str) -> str:
+    """Return the path of the file which says that the log after a backup has expired."""
+    return f"backups/{backup}.without-log"
+
+
 def manifest_name(backup: str) -> str:
     """Return the path of a backup's manifest."""
     return f"{MANIFESTS}/{backup}.json"
 
 
 def backup_of(name: str) -> str | None:
-    """Return the name of the backup to which a part or a manifest belongs; None for any other file."""
+    """Return the name of the backup to which a file belongs; None if it belongs to none."""
     found = _PART.fullmatch(name) or _MANIFEST.fullmatch(name)
     return found[1] if found else None

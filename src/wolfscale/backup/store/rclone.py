@@ -77,13 +77,15 @@ class Remote:
         """
         return self._run("lsf", self.path, may_be_missing=True).split("\n")[:-1]
 
-    def sizes(self) -> dict[str, int]:
-        """Return the size of each file at any depth, by its path within the remote.
+    def sizes(self, without: str = "") -> dict[str, int]:
+        """Return the size of each file at any depth, by its path within the remote, except in one directory.
 
         Raises:
             StoreFailed: rclone failed.
         """
-        options = ("--recursive", "--files-only", "--format=sp", "--separator= ")
+        options = ["--recursive", "--files-only", "--format=sp", "--separator= "]
+        if without:
+            options.append(f"--exclude=/{without}/**")
         lines = self._run("lsf", *options, self.path, may_be_missing=True).split("\n")[:-1]
         return {name: int(size) for size, _, name in (line.partition(" ") for line in lines) if name}
 

@@ -1,11 +1,11 @@
 """A restore, a drill and a verification read a cluster's directory through this class. Its calls block."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO
 
+from wolfscale.backup.joining import JoinedReader
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import Log, Plan, Restored, may_differ
 from wolfscale.backup.store.catalog import Catalog, size_of
@@ -33,9 +33,25 @@ class StoredCluster:
         members = ", ".join(self.catalog.backups[-1].members)
         return f"{self.directory.path} ({members}): restorable {self.catalog.shown_times()}"
 
-    def open(self, backup: Manifest, scratch: Path | None) -> AbstractContextManager[BinaryIO]:
-        """Open one of the cluster's backups as a file."""
-        return joined(self.directory, {name: self.catalog.sizes[name] for name in backup.part_names}, scratch)
+    @contextmanager
+    def reader(self, backup: Manifest, scratch: Path | None) -> Iterator[BackupReader | JoinedReader]:
+        """Open one of the cluster's backups, and its base if it has one."""
+        with self._file(backup, scratch) as own:
+            if not backup.base:
+                yield own
+                return
+            with self._file(self.catalog.full_of(backup), scratch) as base:
+                yield JoinedReader(own, base, scratch)
+
+    @contextmanager
+    def _file(self, backup: Manifest, scratch: Path | None) -> Iterator[BackupReader]:
+        sizes = {name: self.catalog.sizes[name] for name in backup.part_names}
+        with joined(self.directory, sizes, scratch) as file:
+            yield BackupReader(file, backup.name)
+
+    def read_bytes(self, backup: Manifest) -> int:
+        """Return the size of the files that a backup's reader reads."""
+        return backup.stored_bytes + (self.catalog.full_of(backup).stored_bytes if backup.base else 0)
 
     @contextmanager
     def log(self, files: Sequence[LogFile], scratch: Path | None) -> Iterator[Log]:
@@ -47,10 +63,10 @@ class StoredCluster:
     def plan(self, choice: Choice, scratch: Path, *, apply_threads: int) -> Iterator[Plan]:
         """Open a backup and the log after it for a restore."""
         backup = choice.backup
-        with self.open(backup, scratch) as file, self.log(choice.files, scratch) as log:
+        with self.reader(backup, scratch) as reader, self.log(choice.files, scratch) as log:
             yield Plan(
-                reader=BackupReader(file, backup.name),
-                size=backup.stored_bytes,
+                reader=reader,
+                size=self.read_bytes(backup),
                 log_after=(lambda _: log) if choice.files else None,
                 until=choice.until,
                 apply_threads=apply_threads,
@@ -59,7 +75,7 @@ class StoredCluster:
     def flaws(self, choice: Choice, restored: Restored) -> list[str]:
         """Return why restored data may not be what was asked for, in sentences."""
         last = restored.last or choice.backup.last
-        is_at_the_end = not (restored.stopped or restored.broken)
+        is_at_the_end = self.catalog.has_log(choice.backup) and not (restored.stopped or restored.broken)
         gap = gap_after(self.catalog, last) if is_at_the_end else ""
         suspicions = of_restore(self.catalog, choice.backup, last.sequence)
         suspect = [may_differ(each.tables, each.reason) for each in suspicions]

@@ -21,8 +21,11 @@ def of_last_resort(catalog: Catalog, lineage: int) -> Suspicion:
 
 
 def against(catalog: Catalog, backup: Manifest) -> list[Suspicion]:
-    """Return the suspicions against a backup: those in the store, and those that later manifests imply."""
+    """Return the suspicions against a backup: recorded ones, its base's, and what later manifests imply."""
     found = {each.id: each for each in catalog.suspicions if each.covers(backup)}
+    if backup.base:
+        base = catalog.full_of(backup)
+        found |= {each.id: each for each in of_restore(catalog, base, base.last.sequence)}
     later = catalog.backups[catalog.backups.index(backup) :]
     for lineage in sorted({each.lineage for each in later if each.lineage > backup.lineage}):
         implied = of_last_resort(catalog, lineage)

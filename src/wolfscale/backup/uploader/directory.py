@@ -2,7 +2,6 @@
 
 import math
 import time
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -13,9 +12,11 @@ from wolfscale.backup.archive import WrittenFile, compress
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.clusters import own_directory, read_catalog
+from wolfscale.backup.store.expiry import Expiry
 from wolfscale.backup.store.names import (
     CLUSTER_PREFIX,
     DRILLS,
+    LOG,
     MANIFESTS,
     LogFile,
     Manifest,
@@ -23,11 +24,17 @@ from wolfscale.backup.store.names import (
     TermMark,
     as_line,
     manifest_name,
+    without_log_name,
 )
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.common import logs
+
+log = logs.logger("wolfscale.backup.keeper")
 
 LIST_SECONDS: Final = 3600.0
-"""The directory is listed this often, so that files which others have deleted are noticed."""
+"""The directory is read anew this often, whatever `check` finds."""
+SECONDS_A_LOG_FILE: Final = 0.01
+"""A check includes the log once in this time for each of its files, since a store charges for listings."""
 
 
 class ClusterDirectory:
@@ -49,7 +56,7 @@ class ClusterDirectory:
         self.catalog = Catalog()
         self._target = replace(target, poll=trio.from_thread.check_cancelled)
         self._spool = spool
-        self._listed_at = -math.inf
+        self._listed_at = self._log_checked_at = -math.inf
         # A listing that overlapped a change of the directory would lack that change.
         self._changing = trio.Lock()
 
@@ -60,26 +67,36 @@ class ClusterDirectory:
                 found = await trio.to_thread.run_sync(
                     own_directory, self._target, frozenset(history), self.remote
                 )
+                newest = self.catalog.backups[-1:]
                 self.catalog = await trio.to_thread.run_sync(read_catalog, found) if found else Catalog()
+                if newest and not any(each.ended_at >= newest[0].ended_at for each in self.catalog.backups):
+                    log.warning("the store has lost files of the newest backup", name=newest[0].name)
                 self.remote, self._listed_at = found, time.monotonic()
             if self.remote is not None:
-                await self._mark(self.remote, history[-1])
+                await self._mark(self.remote, history[-1].name)
 
     async def make(self, history: tuple[TermMark, ...]) -> Remote:
         """Return the directory, which is created if the store had none when it was last listed."""
         async with self._changing:
             if self.remote is None:
                 made = self._target.within(f"{CLUSTER_PREFIX}{history[-1].token}")
-                await self._mark(made, history[-1])
+                await self._mark(made, history[-1].name)
                 self.remote = made
             return self.remote
 
-    async def list_drills(self) -> None:
-        """Look for the reports of drills; one that has failed may have left a suspicion too."""
-        if (remote := self.remote) is not None:
-            names = await trio.to_thread.run_sync(remote.within(DRILLS).names)
-            if any(f"{DRILLS}/{name}" not in self.catalog.sizes for name in names):
-                self._listed_at = -math.inf
+    async def check(self) -> None:
+        """Have the next `refresh` list the directory if it has lost a file, or has a new drill's report."""
+        if (remote := self.remote) is None:
+            return
+        now, known = time.monotonic(), dict(self.catalog.sizes)
+        has_log = now > self._log_checked_at + len(self.catalog.files) * SECONDS_A_LOG_FILE
+        sizes = await trio.to_thread.run_sync(remote.sizes, "" if has_log else LOG)
+        if has_log:
+            self._log_checked_at = now
+        checked = (name for name in known if has_log or not name.startswith(f"{LOG}/"))
+        has_drill = any(name.startswith(f"{DRILLS}/") and name not in known for name in sizes)
+        if has_drill or any(sizes.get(name) != known[name] for name in checked):
+            self._listed_at = -math.inf
 
     async def add_log(self, written: WrittenFile) -> None:
         """Compress and upload a file of the log's archive."""
@@ -105,9 +122,12 @@ class ClusterDirectory:
             )
             self.catalog.suspicions.append(suspicion)
 
-    async def delete(self, names: Sequence[str]) -> None:
-        """Delete files; manifests go first, so that no backup counts without its parts."""
-        remote = self._found()
+    async def expire(self, expiry: Expiry) -> None:
+        """Mark backups and delete files; manifests go first, so that no backup counts without its parts."""
+        remote, names = self._found(), expiry.files
+        for backup in expiry.without_log:
+            async with self._changing:
+                await self._mark(remote, without_log_name(backup))
         manifests = [name for name in names if name.startswith(MANIFESTS)]
         await trio.to_thread.run_sync(remote.delete, manifests)
         await trio.to_thread.run_sync(remote.delete, sorted(set(names).difference(manifests)))
@@ -120,7 +140,7 @@ class ClusterDirectory:
             )
         return self.remote
 
-    async def _mark(self, directory: Remote, mark: TermMark) -> None:
-        if mark.name not in self.catalog.sizes:
-            await trio.to_thread.run_sync(directory.put_bytes, b"\n", mark.name, self._spool)
-            self.catalog.sizes[mark.name] = 1
+    async def _mark(self, directory: Remote, name: str) -> None:
+        if name not in self.catalog.sizes:
+            await trio.to_thread.run_sync(directory.put_bytes, b"\n", name, self._spool)
+            self.catalog.sizes[name] = 1

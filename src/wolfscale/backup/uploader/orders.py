@@ -2,26 +2,34 @@
 
 import msgspec
 
-from wolfscale.backup.store.names import TermMark
+from wolfscale.backup.store.names import FULL_VERSION, TermMark
 from wolfscale.replication.members.backups import WrongData
 
 DAY_SECONDS = 86_400
 
 
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
-    """A schedule says when backups and the log are uploaded, and how long they are kept; all in seconds.
+    """A schedule says when backups and the log are uploaded, and how long they are kept; times in seconds.
 
     Attributes:
         every: the time between two backups.
         offset: the time after midnight UTC at which one of them begins.
         keep: the time for which each moment stays restorable.
         archive_every: the time between two uploads of the log.
+        weeks: the number of weeks for which a full backup of each week is kept.
+        months: the same for months.
+        full_every: the greatest age of a differential backup's base.
+        largest_share: the greatest size of a differential backup, as a share of its base's.
     """
 
     every: float
     offset: float
     keep: float
     archive_every: float
+    weeks: int = 0
+    months: int = 0
+    full_every: float = 7 * DAY_SECONDS
+    largest_share: float = 0.5
 
     def next_after(self, began_at: float) -> float:
         """Return when the next backup is due after one that began at this time."""
@@ -40,6 +48,14 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
     password: str
     data_directory: str
     program: str | None
+
+
+class Wish(msgspec.Struct, frozen=True, kw_only=True):
+    """An operator asks for a backup, perhaps a full one, that has the transaction with a sequence number."""
+
+    id: str
+    sequence: int
+    is_full: bool
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,6 +78,8 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         is_alone: whether no other member has data, so that only an operator can find this one right.
         leader_ahead: the seconds by which the leader's clock, which dates the transactions, is ahead.
         others_ahead: the same for the slowest clock of the other live members; None if there are none.
+        store_format: the newest format of manifests that all live members with a target read.
+        wishes: the backups that operators wait for.
     """
 
     at: float
@@ -80,3 +98,5 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     is_alone: bool = False
     leader_ahead: float = 0.0
     others_ahead: float | None = None
+    store_format: int = FULL_VERSION
+    wishes: tuple[Wish, ...] = ()

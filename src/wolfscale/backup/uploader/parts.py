@@ -59,7 +59,7 @@ async def uploading(
 
     async def put_all(upload: Upload) -> None:
         async for part in receiver:
-            await _put(directory, part, part_name(backup, upload.parts + 1), timeout_seconds)
+            await put_patiently(directory, part, part_name(backup, upload.parts + 1), timeout_seconds)
             upload.parts += 1
             part.unlink()
 
@@ -84,7 +84,8 @@ async def _fill(part: Path, source: trio.abc.ReceiveStream, part_bytes: int) -> 
         return file.tell()
 
 
-async def _put(directory: Remote, part: Path, name: str, timeout_seconds: float) -> None:
+async def put_patiently(directory: Remote, part: Path, name: str, timeout_seconds: float) -> None:
+    """Upload a file, and try again until it has kept failing for a time; see `Remote.put`."""
     pause, deadline = 1.0, None
     while True:
         try:

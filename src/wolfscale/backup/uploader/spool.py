@@ -13,14 +13,14 @@ SPOOL: Final = "backup"
 RESERVE_BYTES: Final = 256 << 20
 
 
-def require_room(directory: Path) -> None:
-    """Check that a directory's disk has more than the reserve left.
+def require_room(directory: Path, size: int = 0) -> None:
+    """Check that a directory's disk has more than the reserve left, beside room for so many bytes.
 
     Raises:
         OSError: it does not.
     """
-    if shutil.disk_usage(directory).free < RESERVE_BYTES:
-        words = f"less than {RESERVE_BYTES >> 20} MiB are free for the files that wait for their upload"
+    if shutil.disk_usage(directory).free < (needed := RESERVE_BYTES + size):
+        words = f"less than {needed >> 20} MiB are free for the files that wait for their upload"
         raise OSError(errno.ENOSPC, words, str(directory.parent))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 import trio
 
@@ -14,24 +14,25 @@ from wolfscale.backup.errors import BackupNotWritten, StoreFailed, first_error
 from wolfscale.backup.format import Settings
 from wolfscale.backup.server_settings import differences
 from wolfscale.backup.store.catalog import Catalog, size_of
-from wolfscale.backup.store.expiry import expired
-from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_name
+from wolfscale.backup.store.expiry import Retention, expired
+from wolfscale.backup.store.names import Manifest, Suspicion
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.backup.take import settings_of, take
+from wolfscale.backup.take import MakeWriter, Taken, settings_of, take
 from wolfscale.backup.uploader import suspicions
+from wolfscale.backup.uploader.backup_uploads import BackupUploads, base_for
 from wolfscale.backup.uploader.directory import LIST_SECONDS, ClusterDirectory
 from wolfscale.backup.uploader.log_copy import OpenLog, copy_log
 from wolfscale.backup.uploader.orders import Orders, Schedule, Source
-from wolfscale.backup.uploader.parts import uploading
 from wolfscale.backup.uploader.spool import scratch_directory
 from wolfscale.backup.uploader.summary import summary
+from wolfscale.backup.uploader.wishes import Wishes
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.host.children import data_owner
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import Restorable, UploaderReport, WrongData
@@ -41,11 +42,9 @@ from wolfscale.replication.recovery.node_record import RECORD_FILE
 log = logs.logger("wolfscale.backup.keeper")
 
 LARGE_LOG_BYTES: Final = 1 << 30
-"""A backup is due early when the stored log since the last one exceeds this size and that backup's."""
-PART_TIMEOUT_ROUNDS: Final = 10
-"""A part of a backup is tried again for as long as this many uploads of the log take turns."""
-DRILL_ROUNDS: Final = 3
-"""The uploader looks for the reports of drills once in so many uploads of the log."""
+"""A backup is due early when the stored log since the last one exceeds this size and a full backup's."""
+CHECK_ROUNDS: Final = 3
+"""The uploader looks for lost files and for the reports of drills once in so many uploads of the log."""
 MAX_PAUSE_SECONDS: Final = 3600.0
 MAX_DOUBLINGS: Final = 12
 """The pause after a failed backup doubles, since each attempt may load the member for hours."""
@@ -69,6 +68,8 @@ class Uploader:
         self._orders = orders
         self._open_log = open_log
         self._directory = ClusterDirectory(target, spool)
+        self._uploads = BackupUploads(node, spool, self._now)
+        self._wishes = Wishes(orders.wishes)
         self._changes = Changes()
         self._lost: set[Gtid] = set()  # no live member's log continues these positions
         self._restorable: Restorable | None = None
@@ -88,6 +89,7 @@ class Uploader:
     def obey(self, orders: Orders) -> None:
         """Take the node's newest orders."""
         self._orders = orders
+        self._wishes.update(orders.wishes)
         self._changes.notify()
 
     def report(self) -> UploaderReport:
@@ -99,6 +101,7 @@ class Uploader:
             problem=problem,
             undeleted=self._undeleted,
             requests=suspicions.requests(self._directory.catalog, self._node, self._orders),
+            outcomes=self._wishes.outcomes,
         )
 
     async def run(self) -> None:
@@ -134,21 +137,21 @@ class Uploader:
         for number in itertools.count(1):
             next_round = trio.current_time() + self._schedule.archive_every
             self._has_new_backup, wrong = False, self._orders.wrong
-            await self._attempt("log", partial(self._archive, lists_drills=number % DRILL_ROUNDS == 0))
+            await self._attempt("log", partial(self._archive, checks=number % CHECK_ROUNDS == 0))
             with trio.move_on_at(next_round):
                 await self._changes.wait_until(partial(self._has_news, wrong))
 
     def _has_news(self, wrong: tuple[WrongData, ...]) -> bool:
         return self._has_new_backup or self._orders.wrong != wrong
 
-    async def _archive(self, *, lists_drills: bool) -> None:
+    async def _archive(self, *, checks: bool) -> None:
         """Upload all of the log that continues a span, beginning with the oldest."""
         has_ended = False
+        if checks:
+            await self._directory.check()
         await self._directory.refresh(self._orders.history)
         self._review()
         await self._record_suspicions()
-        if lists_drills:
-            await self._directory.list_drills()
         while (position := self._review()) is not None and not has_ended:
             has_ended = await self._archive_after(position)
             await self._directory.refresh(self._orders.history)
@@ -204,10 +207,13 @@ class Uploader:
                         )
                     await self._directory.add_suspicion(suspicion)
 
+    def _catalog_with_suspicions(self) -> Catalog:
+        catalog = self._directory.catalog
+        return replace(catalog, suspicions=[*catalog.suspicions, *self._unrecorded()])
+
     def _review(self) -> Gtid | None:
         """Note what the catalog means, and return the oldest position that the log may continue."""
-        catalog = self._directory.catalog
-        catalog = replace(catalog, suspicions=[*catalog.suspicions, *self._unrecorded()])
+        catalog = self._catalog_with_suspicions()
         spans = catalog.spans()
         newest = catalog.backups[-1] if spans else None
         if self._settings_known_at is None:
@@ -217,7 +223,8 @@ class Uploader:
             or newest.settings is None
             or suspicions.call_for_backup(catalog, self._node, self._orders)
             or spans[-1].last in self._lost
-            or size_of(catalog.log_after(newest.last)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
+            or size_of(catalog.log_after(newest.last))
+            > max(LARGE_LOG_BYTES, catalog.full_of(newest).stored_bytes)
         )
         place = (self._directory.remote or self._target).path
         self._restorable = summary(catalog, self._schedule, self._lost, place=place, now=self._now())
@@ -226,7 +233,8 @@ class Uploader:
 
     def _is_due(self) -> bool:
         backups = self._directory.catalog.backups
-        if self._needs_backup or not backups:
+        is_wished = any(each.sequence <= self._orders.applied_sequence for each in self._wishes.waiting)
+        if self._needs_backup or is_wished or not backups:
             return self._has_asked
         return self._has_asked and self._schedule.is_due(backups[-1].began_at, self._now())
 
@@ -234,14 +242,16 @@ class Uploader:
         while True:
             await self._changes.wait_until(lambda: self._orders.source is not None)
             assert self._orders.source is not None
-            work = partial(self._tidy_and_back_up, self._orders.source)
+            work, wishes = partial(self._tidy_and_back_up, self._orders.source), self._wishes.waiting
             with self._changes.move_on_when(lambda: self._orders.source is None):
                 if await self._attempt("backup", work):
                     with trio.move_on_after(LIST_SECONDS):
                         await self._changes.wait_until(self._is_due)
                 else:
-                    doublings = min(self._failed_backups, MAX_DOUBLINGS)
-                    await trio.sleep(min(self._schedule.archive_every * 2**doublings, MAX_PAUSE_SECONDS))
+                    self._wishes.fail(wishes, self._problems["backup"])
+                    pause = self._schedule.archive_every * 2 ** min(self._failed_backups, MAX_DOUBLINGS)
+                    with trio.move_on_after(min(pause, MAX_PAUSE_SECONDS)):
+                        await self._changes.wait_until(lambda: bool(self._wishes.waiting))
 
     async def _tidy_and_back_up(self, source: Source) -> None:
         await self._list()
@@ -269,18 +279,18 @@ class Uploader:
     async def _expire(self) -> None:
         """Delete what has expired by every member's clock; a store that forbids it still gets backups."""
         catalog, schedule, ahead = self._directory.catalog, self._schedule, self._orders.others_ahead
-        names = expired(
+        # Without a second clock, only their number shows that the backups cover the retention.
+        spare = int(schedule.keep // schedule.every) if ahead is None else 0
+        expiry = expired(
             catalog,
+            Retention(seconds=schedule.keep, weeks=schedule.weeks, months=schedule.months, spare=spare),
             now=time.time() + min(0.0, ahead or 0.0),
-            keep=schedule.keep,
-            # Without a second clock, only their number shows that the backups cover the retention.
-            spare=int(schedule.keep // schedule.every) if ahead is None else 0,
             wanted={each.id for each in suspicions.of_orders(catalog, self._orders)},
         )
         try:
-            if names:
-                await self._directory.delete(names)
-                log.info("deleted expired files", files=len(names))
+            if expiry.files or expiry.without_log:
+                await self._directory.expire(expiry)
+                log.info("deleted expired files", files=len(expiry.files))
                 await self._list()
             self._undeleted = ""
         except StoreFailed as error:
@@ -318,58 +328,50 @@ class Uploader:
             )
 
     async def _back_up(self, source: Source) -> None:
-        orders, began_at = self._orders, self._now()
+        orders = self._orders
         directory = await self._find_or_make_directory()
         await self._record_suspicions()
         await self._check_is_beyond_gaps(directory)
-        name = backup_name(began_at, self._node)
-        timeout = PART_TIMEOUT_ROUNDS * self._schedule.archive_every
-        log.info("taking a backup", name=name, place=directory.path)
+        base = base_for(self._directory.catalog, self._node, self._orders, self._now())
+        is_full = any(each.is_full for each in self._wishes.waiting)
+        copied_at, compared_for = 0.0, tuple[str, ...]()
 
-        def on_progress(writer: BackupWriter) -> None:
-            if self._copied_bytes is not None:
-                self._copied_bytes = writer.data_bytes
+        async def copy(file: BinaryIO, make_writer: MakeWriter) -> Taken:
+            nonlocal copied_at, compared_for
+            taken = await take(
+                _server(source, self._spool.parent),
+                file,
+                node=self._node,
+                open_log=lambda request: self._open_log(orders.addresses[0], request),
+                clock=self._now,
+                make_writer=make_writer,
+                on_progress=self._note_progress,
+            )
+            copied_at = time.time()
+            compared_for = suspicions.compared_for(self._directory.catalog, self._node, self._orders)
+            return taken
 
         self._copied_bytes = 0
         try:
-            async with uploading(directory, name, self._spool, timeout_seconds=timeout) as upload:
-                server = _server(source, self._spool.parent)
-                taken = await take(
-                    server,
-                    upload.pipe,
-                    node=self._node,
-                    open_log=lambda request: self._open_log(orders.addresses[0], request),
-                    clock=self._now,
-                    on_progress=on_progress,
-                )
-                copied_at = time.time()
-                compared_for = suspicions.compared_for(self._directory.catalog, self._node, self._orders)
+            upload = await self._uploads.upload(directory, copy, None if is_full else base, self._schedule)
             # The node may learn only now that the data was in doubt, and then cancels this.
             await self._changes.wait_until(lambda: self._orders.at > copied_at)
             ended_at = copied_at + max(orders.leader_ahead, self._orders.leader_ahead)
-            manifest = Manifest(
-                format=VERSION,
-                name=name,
-                members=orders.members,
-                last=parse_gtid(taken.gtid),
-                began_at=began_at,
-                ended_at=ended_at,
-                lineage=orders.lineage,
-                parts=upload.parts,
-                stored_bytes=taken.stored_bytes,
-                checksum=taken.checksum,
-                data_bytes=taken.data_bytes,
-                settings=taken.settings,
-                compared_for=compared_for,
-            )
+            manifest = upload.manifest(orders, ended_at, compared_for)
             await self._complete(directory, manifest, orders)
         finally:
             self._copied_bytes = None
+        name, seconds = manifest.name, round(ended_at - manifest.began_at)
         if manifest not in self._directory.catalog.backups:
             raise BackupNotWritten(f"{directory.path} does not list the backup {name} as it was uploaded")
-        log.info("took a backup", name=name, bytes=taken.stored_bytes, seconds=round(ended_at - began_at))
+        log.info("took a backup", name=name, bytes=manifest.stored_bytes, seconds=seconds)
+        self._wishes.grant(self._catalog_with_suspicions(), manifest)
         self._has_new_backup = True
         self._changes.notify()
+
+    def _note_progress(self, writer: BackupWriter) -> None:
+        if self._copied_bytes is not None:
+            self._copied_bytes = writer.data_bytes
 
     async def _complete(self, directory: Remote, manifest: Manifest, began_with: Orders) -> None:
         async with self._recording:

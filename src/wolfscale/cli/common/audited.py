@@ -25,7 +25,7 @@ _COMMANDS: Final = {
         *("import start", "import dump", "import resume", "import compare", "import finish", "import cancel"),
         *("backup create", "backup drill", "archive run", "accept-data", "move-votes", "take-over"),
     ),
-    Audited.OVER_HTTP: ("switch-over", "remove", "leave", "verify", "accept-skipped"),
+    Audited.OVER_HTTP: ("switch-over", "remove", "leave", "verify", "accept-skipped", "backup now"),
     Audited.AT_NEXT_START: ("restore",),
     Audited.BY_PROCESS: ("start", "proxy", "demo", "reload"),
     Audited.READ_ONLY: (

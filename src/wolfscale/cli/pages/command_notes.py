@@ -44,6 +44,11 @@ A follower's backup fails if that member becomes the primary meanwhile, or is el
 backup holds a lock that blocks it. Then use another follower. A slow destination delays no commit,
 but it should on average accept data several times as fast as applications write.
 """,
+    "wolfscale backup now": """\
+The command needs the right `admin`. A backup that is under way counts if it has all that was
+committed; otherwise another follows it. If the uploader changes, the command asks the new one. It
+gives up when no member has been able to take a backup for a minute.
+""",
     "wolfscale backup drill": """\
 The drill runs on any machine, and stops before it takes the disk's last 2 GiB. `CHECK TABLE` reads
 every table. Status and the metrics show the outcome within two minutes. To give the weekly timer's

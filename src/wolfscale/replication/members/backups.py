@@ -106,6 +106,24 @@ class Restorable(msgspec.Struct, frozen=True, kw_only=True):
     failed_drill: Drill | None = None
 
 
+class BackupOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """A backup that an operator has asked for has ended in this way.
+
+    Attributes:
+        problem: why it has failed; empty if it is in the store.
+        name: its name.
+        base: the name of its base; empty if it is full.
+        stored_bytes: its size.
+        suspect: why a restore of it may give wrong data; empty if nothing is known.
+    """
+
+    problem: str = ""
+    name: str = ""
+    base: str = ""
+    stored_bytes: int = 0
+    suspect: str = ""
+
+
 class UploaderReport(msgspec.Struct, frozen=True, kw_only=True):
     """An uploader reports its work to its node.
 
@@ -115,6 +133,7 @@ class UploaderReport(msgspec.Struct, frozen=True, kw_only=True):
         problem: why the last upload of the log, or else the last backup, has failed; empty if it has not.
         undeleted: why the expired files have not been deleted; empty if they have.
         requests: the comparisons that the member's next backup needs, by the id of their suspicion.
+        outcomes: how the backups that its orders ask for have ended, by their id.
     """
 
     restorable: Restorable | None = None
@@ -122,6 +141,7 @@ class UploaderReport(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     undeleted: str = ""
     requests: dict[str, ComparisonRequest] = {}
+    outcomes: dict[str, BackupOutcome] = {}
 
 
 class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
@@ -130,6 +150,7 @@ class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         target: the member's `[backup] target`; empty if it has none, and so never becomes the uploader.
         archive_seconds: its time between two uploads of the log.
+        store_format: the newest format of manifests that it reads.
         appointed: the id of the uploader, if this member leads and has appointed one.
         keeps: whether this member is the uploader.
         gave_up_at: the time at which it last gave up after failures; 0 if it has succeeded since.
@@ -138,6 +159,7 @@ class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
 
     target: str = ""
     archive_seconds: int = 0
+    store_format: int = 1
     appointed: str = ""
     keeps: bool = False
     gave_up_at: float = 0.0
