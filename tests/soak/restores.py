@@ -67,12 +67,17 @@ class Restores:
         self.restored: set[str] = set()
 
     @asynccontextmanager
-    async def watching(self, chance: random.Random) -> AsyncIterator[None]:
-        """Note what status claims, take samples of the outside replica, and run a drill among the faults."""
+    async def watching(self, chance: random.Random, *, is_brief: bool) -> AsyncIterator[None]:
+        """Note what status claims, and take samples of the outside replica.
+
+        A drill runs among the faults, and so does `backup now` unless the run is brief.
+        """
         self._samples, self._claims, self._began = [], {}, int(time.time()) + 1
         async with trio.open_nursery() as drills, trio.open_nursery() as nursery:
             drills.start_soon(self._drill, chance.choice(self._cluster.shape.servers), 60 * chance.random())
             nursery.start_soon(self._watch, random.Random(chance.getrandbits(64)))
+            if not is_brief:
+                drills.start_soon(self._back_up_now, random.Random(chance.getrandbits(64)))
             yield
             nursery.cancel_scope.cancel()
 
@@ -106,6 +111,27 @@ class Restores:
                 first, last = int(status.backup.restorable_from), int(status.backup.restorable_to)
                 self._claims[first] = max(last, self._claims.get(first, 0))
 
+    async def _back_up_now(self, chance: random.Random) -> None:
+        await trio.sleep(60 * chance.random())
+        cluster, began = self._cluster, time.time()
+        node = cluster.node(chance.choice([n for n in cluster.shape.servers if n != cluster.shape.released]))
+        applied = max(
+            (each.applied.sequence for each in (await cluster.statuses()).values() if each), default=0
+        )
+        code, told, words = await run_command(
+            "backup", "now", *config_of(cluster, node.number), network=Path(cluster.network_namespace(node))
+        )
+        self._timeline.tell("backup", " ".join([*told.decode().split(), *words.split()]))
+        was_down = any(end >= began for end in cluster.store_outages)
+        if code in (Exit.OK, Exit.INEXACT):
+            taken = {each.name: each for each in (await self.wait_backup()).backups}[told.split()[0].decode()]
+            if taken.last.sequence < applied and not cluster.last_resorts():
+                self._timeline.problem(f"{taken.name} lacks transactions from before `backup now`")
+        elif was_down or self._injected.during(Period(began=began)) or "runs an older WolfScale" in words:
+            self._count("a failure of `backup now`")
+        else:
+            self._timeline.problem(f"`backup now` has failed: {words}")
+
     async def _drill(self, number: int, pause: float) -> None:
         """Run a drill beside a member. It may meet a store that is down, and find what faults have done."""
         await trio.sleep(pause)
@@ -136,8 +162,8 @@ class Restores:
     async def check(self, end: Sample, calls: Ledger, chance: random.Random, *, is_brief: bool) -> None:
         """Restore, once the store has the transaction after which no client has written.
 
-        A brief run restores only the oldest and the newest backup, beside the claimed ranges, and no
-        single tables.
+        A brief run restores only the oldest backup and the newest differential one, or else the newest,
+        beside the claimed ranges, and no single tables.
         """
 
         def spans_that_reach_it() -> list[Span]:
@@ -157,7 +183,7 @@ class Restores:
                 if samples := [each for each in oracles if each.sequence in reached]:
                     due.append((backup, chance.choice(samples)))
         if is_brief:
-            del due[1:-1]
+            due[1:] = sorted(due[1:], key=lambda each: bool(each[0].base))[-1:]
         async with trio.open_nursery() as nursery:
             for backup, sample in due:
                 self.restored.add(backup.name)
@@ -199,6 +225,8 @@ class Restores:
             if "`token`" in sample.contents[f"definition of `demo`.`{unsafe_ddl.TABLE}`"]:
                 # The outside replica has filled that column with values of its own.
                 differing = [each for each in differing if each != f"checksum of `demo`.`{unsafe_ddl.TABLE}`"]
+            if backup.base:
+                self._timeline.tell("restore", f"{backup.name} is a differential backup on {backup.base}")
             if differing:
                 self._timeline.problem(
                     f"a restore with {' '.join(options)} differs in {', '.join(differing)}"

@@ -193,7 +193,7 @@ class Run:
                 await self._overload_alone(overload, workloads[Probes])
             # MariaDB keeps the memory of so many connections, which is no leak.
             self._warm = self._warm or resources.measure(self._cluster)
-            await running.enter_async_context(self.restores.watching(self._points))
+            await running.enter_async_context(self.restores.watching(self._points, is_brief=self._is_brief))
             await running.enter_async_context(mistake.running(is_brief=self._is_brief))
             singles = [name for name in self._only or singles_of(number) if name in SINGLES]
             await self._strike_singly(singles, workloads, chance)
