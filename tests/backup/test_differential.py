@@ -188,16 +188,18 @@ def test_differential_backup_is_given_up_if_it_is_large_or_the_data_has_shrunk(m
         backups_of(old, stream_of({b"a": contents([1, 2, 3], 0)}))
 
 
-def test_join_returns_to_its_caller_while_it_only_reads():
+def test_join_returns_to_its_caller_while_it_only_reads(monkeypatch):
+    monkeypatch.setattr(joining, "PIECES_AHEAD", 1)
     old = {b"dropped": contents(range(1, 400), 0), b"a": contents(range(400, 800), 0)}
     new = {b"a": contents((n + 1000 * bool(n % 4) for n in range(400, 800)), 0)}
     reader = reader_of(*backups_of(stream_of(old), stream_of(new)))
     read = [0, *(reader.stored_bytes for _ in reader.pieces())]
-    assert max(after - before for before, after in itertools.pairwise(read)) < 2.1 * PIECE_BYTES
+    assert max(after - before for before, after in itertools.pairwise(read)) < 3.1 * PIECE_BYTES
 
 
 def test_join_needs_little_memory_and_frees_its_disk_as_it_goes(tmp_path, monkeypatch):
     monkeypatch.setattr(joining, "SHELF_FILE_BYTES", 1 << 20)
+    monkeypatch.setattr(joining, "PIECES_AHEAD", 1)
     numbers = range(1, 2049)
     old, new = contents(numbers, 0), contents((n + 10**6 * (n % 2) for n in numbers), 0)
     reader = reader_of(*backups_of(stream_of({b"a": old}), stream_of({b"a": new})), tmp_path)

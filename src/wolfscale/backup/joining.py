@@ -2,8 +2,9 @@
 
 import sys
 import tempfile
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import groupby
 from pathlib import Path
@@ -17,6 +18,7 @@ from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.xbstream import MAX_PAYLOAD
 
 SHELF_FILE_BYTES: Final = 64 << 20
+PIECES_AHEAD: Final = 16
 _MAX_RECORD: Final = 2 * MAX_PAYLOAD
 
 
@@ -58,7 +60,7 @@ class JoinedReader:
             BackupUnreadable: one of the files is damaged or truncated, or they do not belong together.
             OSError: a file cannot be read, or the scratch directory is full.
         """
-        size, waiting, yielded_at = 0, list[bytes](), 0
+        size, waiting, yielded_at = 0, list[bytes | bytearray](), 0
         with closing(self._chunks()) as chunks:
             for chunk in chunks:
                 waiting.append(chunk)
@@ -72,33 +74,34 @@ class JoinedReader:
         yield b"".join(waiting)
         self.end, self.checksum = end, self._differential.checksum
 
-    def _chunks(self) -> Generator[bytes]:
+    def _chunks(self) -> Generator[bytes | bytearray]:
         """Yield the joined chunks, and empty bytes for each step of reading that gives none."""
-        base = _Window(self._base.pieces())
-        with tempfile.TemporaryDirectory(dir=self._scratch) as place:
-            shelf = _Shelf(Path(place))
-            for turn, record in self._records():
+        with (
+            tempfile.TemporaryDirectory(dir=self._scratch) as place,
+            closing(_read_ahead(self._differential.records())) as changes,
+            closing(_read_ahead(self._base.pieces())) as pieces,
+        ):
+            shelf, base = _Shelf(Path(place)), _Window(pieces)
+            for turn, record in self._records(_Window(changes)):
                 if turn:
                     shelf.put(turn, record)
                 yield b"" if turn else self._chunk(record, base)
             for turn, record in shelf.take_all():
                 yield from base.skipping_to(turn)
                 yield self._chunk(record, base)
-        yield from base.skipping_to(sys.maxsize)  # its checksum is at its end
+            yield from base.skipping_to(sys.maxsize)  # its checksum is at its end
 
-    def _records(self) -> Iterator[tuple[int, bytes]]:
-        data = _Window(self._differential.records())
-        while start := data.peek(RECORD.size):
+    def _records(self, data: _Window) -> Iterator[tuple[int, bytes]]:
+        while start := b"".join(data.peek(RECORD.size)):
             if len(start) < RECORD.size:
                 raise self._malformed()
             turn, _, *sizes, _ = RECORD.unpack(start)
             size = RECORD.size + sum(sizes)
-            if size > _MAX_RECORD or len(record := data.peek(size)) < size:
+            if size > _MAX_RECORD or len(record := data.take(size)) < size:
                 raise self._malformed()
-            data.drop(size)
             yield turn, record
 
-    def _chunk(self, record: bytes, base: _Window) -> bytes:
+    def _chunk(self, record: bytes, base: _Window) -> bytearray:
         _, size, head_bytes, equal_bytes, _, checksum = RECORD.unpack_from(record)
         rest = memoryview(record)[RECORD.size :]
         head, rest = rest[:head_bytes], rest[head_bytes:]
@@ -108,17 +111,13 @@ class JoinedReader:
             changed = memoryview(lz4.block.decompress(rest[equal_bytes:]))
         except (lz4.block.LZ4BlockError, ValueError) as error:
             raise self._malformed() from error
-        parts, at = [head], 0
-        old = memoryview(base.peek(size) if equal_bytes else b"")
+        chunk = bytearray().join((head, *base.peek(size)) if equal_bytes else (head, changed))
+        at = head_bytes
         for is_equal, run in groupby(rest[:equal_bytes]):
             length = len(bytes(run)) * BLOCK_BYTES
-            if is_equal:
-                parts.append(old[at : at + length])
-            else:
-                parts.append(changed[:length])
-                changed = changed[length:]
+            if not is_equal:
+                chunk[at : at + length], changed = changed[:length], changed[length:]
             at += length
-        chunk = b"".join([*parts, changed])
         if checksum_of(head, map(hash_of, blocks_of(memoryview(chunk)[head_bytes:]))) != checksum:
             raise self._misfit()
         return chunk
@@ -130,31 +129,53 @@ class JoinedReader:
         return BackupUnreadable(self._base.name, f"is not the base that {self._differential.name} needs")
 
 
+def _read_ahead(pieces: Iterator[bytes]) -> Generator[bytes]:
+    """Yield pieces that another thread reads, checks and decompresses meanwhile."""
+    thread = ThreadPoolExecutor(1)
+    try:
+        coming = deque(thread.submit(next, pieces, None) for _ in range(PIECES_AHEAD))
+        while (piece := coming.popleft().result()) is not None:
+            coming.append(thread.submit(next, pieces, None))
+            yield piece
+    finally:
+        thread.shutdown(cancel_futures=True)
+
+
 class _Window:
-    """A window moves forward over a stream of pieces."""
+    """A window moves forward over a stream of pieces, and copies none of them."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
-        self._data = bytearray()
+        self._held: deque[memoryview] = deque()
         self._start = 0
 
-    def peek(self, size: int) -> bytes:
-        """Return the next bytes, as far as the stream has them."""
-        while len(self._data) < size and (piece := next(self._pieces, None)) is not None:
-            self._data += piece
-        with memoryview(self._data) as view:
-            return bytes(view[:size])
+    def peek(self, size: int) -> Iterator[memoryview]:
+        """Yield the next bytes in parts, as far as the stream has them."""
+        number = 0
+        while size and (number < len(self._held) or self._hold_more()):
+            yield (part := self._held[number][:size])
+            number, size = number + 1, size - len(part)
 
-    def drop(self, size: int) -> None:
-        """Move past bytes that `peek` has returned."""
-        del self._data[:size]
-        self._start += size
+    def take(self, size: int) -> bytes:
+        """Return the next bytes, as far as the stream has them, and move past them."""
+        data = b"".join(self.peek(size))
+        for _ in self.skipping_to(self._start + len(data)):
+            pass
+        return data
 
     def skipping_to(self, position: int) -> Iterator[bytes]:
         """Move to a position or to the stream's end, and yield empty bytes for each piece on the way."""
-        while self._start < position and self.peek(1):
-            self.drop(min(position - self._start, len(self._data)))
+        while self._start < position and (self._held or self._hold_more()):
+            piece = self._held.popleft()
+            if rest := piece[position - self._start :]:
+                self._held.appendleft(rest)
+            self._start += len(piece) - len(rest)
             yield b""
+
+    def _hold_more(self) -> bool:
+        if (piece := next(self._pieces, None)) is not None:
+            self._held.append(memoryview(piece))
+        return piece is not None
 
 
 class _Shelf:
