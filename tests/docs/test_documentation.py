@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 import tomllib
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -259,7 +260,9 @@ def test_bodies_of_http_examples_are_valid() -> None:
 def test_rights_of_tokens_are_those_of_the_requests() -> None:
     page = (DOCS / "http.md").read_text(encoding="utf-8")
     table = page.partition("| right | requests |")[2].partition("\n\n")[0]
-    rows = {cells(line)[0].strip("`"): cells(line)[1] for line in table.splitlines()[2:]}
+    rows = defaultdict(str)
+    for right, requests in map(cells, table.splitlines()[2:]):
+        rows[right.strip("`")] += requests
     for rule in RULES:
         if not re.search(r"\*|favicon", rule.path):
             assert f"{rule.path}`" in rows["none" if rule.scope is Scope.NOTHING else rule.scope.name.lower()]
