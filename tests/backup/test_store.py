@@ -71,6 +71,20 @@ async def test_backup_goes_up_and_down_in_parts_within_little_memory(
     assert not waiting(tmp_path)
 
 
+@pytest.mark.parametrize("call", [lambda remote: remote.put_bytes(b"data", "log/a"), Remote.sizes])
+@pytest.mark.parametrize("loss", ['rm -r "$STORE"', 'mv "$STORE" "$STORE.away"'])
+def test_target_that_goes_during_a_call_is_neither_made_again_nor_empty(
+    store, tmp_path, monkeypatch, call, loss
+):
+    (late := tmp_path / "rclone").write_text(f'#!/bin/sh\n{loss}\nexec {shutil.which("rclone")} "$@"\n')
+    late.chmod(0o755)
+    monkeypatch.setenv("STORE", store.target)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    with pytest.raises(StoreFailed, match="does not exist"):
+        call(store.within("cluster-aa"))
+    assert not os.path.exists(store.target)
+
+
 async def test_part_is_tried_again_until_the_store_is_back(tmp_path: Path) -> None:
     class BackAfterOneFailure(Remote):
         def put(self, file: Path, name: str) -> None:
@@ -239,19 +253,15 @@ async def filled(directory: ClusterDirectory, backups, files) -> Path:
 
 
 @pytest.mark.parametrize("lost", ["backups", "manifests", "log", "."])
-async def test_check_notices_lost_files_and_otherwise_reads_nothing_anew(store, tmp_path, monkeypatch, lost):
+async def test_lost_files_are_noticed(store, tmp_path, monkeypatch, lost):
     monkeypatch.setattr("wolfscale.backup.uploader.directory.SECONDS_A_LOG_FILE", 0 if lost == "log" else 1e9)
     directory = ClusterDirectory(store, tmp_path)
     place = await filled(directory, [backup(1)], [log(1, 9)])
     await directory.refresh(OURS, now=True)
-    whole = directory.catalog
     for _ in range(2):
-        await directory.check()
-        await directory.refresh(OURS)
-        assert directory.catalog is whole
+        assert not await directory.has_changed()
     shutil.rmtree(place / lost)
-    await directory.check()
-    await directory.refresh(OURS)
+    await directory.refresh(OURS, now=await directory.has_changed())
     assert [span.last.sequence for span in directory.catalog.spans()] == [1] * (lost == "log")
 
 

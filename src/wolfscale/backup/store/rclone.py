@@ -27,6 +27,8 @@ _SLOWEST_BYTES_PER_SECOND: Final = 64 << 10
 """A call is ended after its base time and its transfer at this rate; rclone has no timeout for mounts."""
 _POLL_SECONDS: Final = 0.2
 _STOP_SECONDS: Final = 3.0
+_WORKING_DIRECTORY: Final = "/proc/self/cwd"
+"""rclone runs in a target that is a directory, and cannot create this name for it."""
 _NOT_FOUND: Final = 3
 """This exit code of rclone says that a directory does not exist."""
 _WITHOUT_BUCKET_CHECK: Final = dict.fromkeys(
@@ -105,7 +107,9 @@ class Remote:
             OSError: the file is missing, or its copy in a directory cannot be synced.
         """
         copy = self.within(name).path
-        upload = partial(self._run, "copyto", "--no-check-dest", str(file), copy, size=file.stat().st_size)
+        # rclone would make the target again, on the machine's own disk, if its mount went away meanwhile.
+        place = replace(self, target=_WORKING_DIRECTORY).within(name).path if self.is_directory else copy
+        upload = partial(self._run, "copyto", "--no-check-dest", str(file), place, size=file.stat().st_size)
         try:
             upload(variables=_WITHOUT_BUCKET_CHECK)
         except StoreFailed as error:
@@ -171,9 +175,7 @@ class Remote:
         may_be_missing: bool = False,
         variables: Mapping[str, str] | None = None,
     ) -> str:
-        # rclone would replace a mount that is missing by a directory on the machine's own disk.
-        if self.is_directory and not os.path.isdir(self.target):
-            raise StoreFailed(f"the directory {self.target} does not exist, or this user may not see it")
+        self._require_target()
         command = ["rclone", *_OPTIONS, *self._config_option(), *arguments]
         deadline = time.monotonic() + _CALL_SECONDS + size / _SLOWEST_BYTES_PER_SECOND
         with tempfile.TemporaryFile() as listed:
@@ -187,19 +189,27 @@ class Remote:
                     stdin=listed,
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
-                    cwd="/",
+                    cwd=self.target if self.is_directory else "/",
                     env={**(variables or {}), **os.environ},
                     umask=0o077,  # the files hold all data and password hashes
                     preexec_fn=die_with_parent(os.getpid()),  # noqa: PLW1509 - it takes no lock
                 )
             except FileNotFoundError:
+                self._require_target()
                 raise StoreFailed("rclone is not installed: `apt-get install rclone`") from None
         output, words = self._wait(process, deadline)
+        self._require_target()
+        words = words.replace(_WORKING_DIRECTORY.encode(), os.fsencode(self.target))
         if process.returncode == _NOT_FOUND and may_be_missing:
             return ""
         if process.returncode:
             raise StoreFailed(f"{self.path}: {_reason(words) or f'rclone ended with {process.returncode}'}")
         return output.decode(errors="replace")
+
+    def _require_target(self) -> None:
+        """Keep a mount that is missing from being taken for an empty store."""
+        if self.is_directory and not os.access(f"{self.target}/", os.X_OK, effective_ids=True):
+            raise StoreFailed(f"the directory {self.target} does not exist, or this user may not see it")
 
     def _wait(self, process: subprocess.Popen[bytes], deadline: float) -> tuple[bytes, bytes]:
         try:

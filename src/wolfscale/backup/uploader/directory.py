@@ -32,7 +32,7 @@ from wolfscale.common import logs
 log = logs.logger("wolfscale.backup.keeper")
 
 LIST_SECONDS: Final = 3600.0
-"""The directory is read anew this often, whatever `check` finds."""
+"""The directory is read anew this often, whatever `has_changed` says."""
 SECONDS_A_LOG_FILE: Final = 0.01
 """A check includes the log once in this time for each of its files, since a store charges for listings."""
 
@@ -84,10 +84,10 @@ class ClusterDirectory:
                 self.remote = made
             return self.remote
 
-    async def check(self) -> None:
-        """Have the next `refresh` list the directory if it has lost a file, or has a new drill's report."""
+    async def has_changed(self) -> bool:
+        """Return whether the directory has lost a file of the catalog, or has a new drill's report."""
         if (remote := self.remote) is None:
-            return
+            return False
         now, known = time.monotonic(), dict(self.catalog.sizes)
         has_log = now > self._log_checked_at + len(self.catalog.files) * SECONDS_A_LOG_FILE
         sizes = await trio.to_thread.run_sync(remote.sizes, "" if has_log else LOG)
@@ -95,8 +95,7 @@ class ClusterDirectory:
             self._log_checked_at = now
         checked = (name for name in known if has_log or not name.startswith(f"{LOG}/"))
         has_drill = any(name.startswith(f"{DRILLS}/") and name not in known for name in sizes)
-        if has_drill or any(sizes.get(name) != known[name] for name in checked):
-            self._listed_at = -math.inf
+        return has_drill or any(sizes.get(name) != known[name] for name in checked)
 
     async def add_log(self, written: WrittenFile) -> None:
         """Compress and upload a file of the log's archive."""

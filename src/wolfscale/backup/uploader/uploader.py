@@ -147,9 +147,8 @@ class Uploader:
     async def _archive(self, *, checks: bool) -> None:
         """Upload all of the log that continues a span, beginning with the oldest."""
         has_ended = False
-        if checks:
-            await self._directory.check()
-        await self._directory.refresh(self._orders.history)
+        has_changed = checks and await self._directory.has_changed()
+        await self._directory.refresh(self._orders.history, now=has_changed)
         self._review()
         await self._record_suspicions()
         while (position := self._review()) is not None and not has_ended:
