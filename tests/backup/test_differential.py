@@ -58,13 +58,13 @@ def written(make_writer, stream, piece_bytes=50_000):
     return file.getvalue(), checksum
 
 
-def backups_of(old, new, most_bytes=math.inf):
+def backups_of(old, new, max_bytes=math.inf):
     with tempfile.TemporaryDirectory() as place:
         with closing(BlockHashes(Path(place, "hashes"))) as hashes:
             full, checksum = written(lambda file: HashingWriter(file, HEADER, hashes=hashes), old)
         with closing(BlockHashes(Path(place, "hashes"))) as hashes:
             base = Base(name="the base", checksum=checksum, data_bytes=len(old))
-            options = {"base": base, "hashes": hashes, "most_bytes": most_bytes}
+            options = {"base": base, "hashes": hashes, "max_bytes": max_bytes}
             return full, written(lambda file: DifferentialWriter(file, HEADER, **options), new)[0]
 
 
@@ -180,9 +180,9 @@ def test_full_backup_keeps_its_format_and_a_differential_one_is_not_read_alone()
 
 def test_differential_backup_is_given_up_if_it_is_large_or_the_data_has_shrunk(monkeypatch):
     old, new = (stream_of({b"a": contents(numbers, 0)}) for numbers in ([1, 2, 3, 4], [1, 2, 5, 6]))
-    backups_of(old, new, most_bytes=3 * BLOCK_BYTES)
+    backups_of(old, new, max_bytes=3 * BLOCK_BYTES)
     with pytest.raises(FullBackupNeeded, match="too much has changed"):
-        backups_of(old, new, most_bytes=2 * BLOCK_BYTES)
+        backups_of(old, new, max_bytes=2 * BLOCK_BYTES)
     monkeypatch.setattr(differential, "SURPLUS_BYTES", 0)
     with pytest.raises(FullBackupNeeded, match="has shrunk"):
         backups_of(old, stream_of({b"a": contents([1, 2, 3], 0)}))

@@ -1,6 +1,7 @@
 """Every failed request gets the same JSON error body; routes raise `Problem` to send it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from pydantic import BaseModel
@@ -71,6 +72,17 @@ class Problem(ApiError):
 def change_problem(error: ClusterChangeFailed, field: str) -> Problem:
     """Return the problem for a failed cluster change; it blames `field` if the member is unknown."""
     return Problem(error.status, error.word, str(error), field=field if error.status == 404 else None)
+
+
+@contextmanager
+def asking[Service](service: Service | None, field: str) -> Iterator[Service]:
+    """Yield a service of the cluster, and raise a problem if the node has none yet or a change fails."""
+    if service is None:
+        raise Problem(503, "starting", "this node is starting; try again")
+    try:
+        yield service
+    except ClusterChangeFailed as error:
+        raise change_problem(error, field) from error
 
 
 def internal_error() -> Problem:

@@ -47,16 +47,16 @@ class DifferentialWriter(BackupWriter):
         header: the header, to which the base is added.
         base: the full backup.
         hashes: the hashes of its blocks.
-        most_bytes: the greatest size that the file may have.
+        max_bytes: the greatest size that the file may have.
     """
 
     def __init__(
-        self, file: BinaryIO, header: Header, *, base: Base, hashes: BlockHashes, most_bytes: float
+        self, file: BinaryIO, header: Header, *, base: Base, hashes: BlockHashes, max_bytes: float
     ) -> None:
         super().__init__(file, replace(header, base=base))
         self._base = base
         self._hashes = hashes
-        self._most_bytes = most_bytes
+        self._max_bytes = max_bytes
         self._splitter = Splitter()
         self._turns: dict[bytes, int] = {}
         """Each file's latest chunk waits for this position of the base, and so must its next."""
@@ -95,5 +95,5 @@ class DifferentialWriter(BackupWriter):
         super()._store(b"".join((record, chunk.head, equal, changed)))
 
     def _check_size(self) -> None:
-        if self.stored_bytes > self._most_bytes:
+        if self.stored_bytes > self._max_bytes:
             raise FullBackupNeeded(f"too much has changed since {self._base.name}")

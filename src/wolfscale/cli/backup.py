@@ -19,7 +19,7 @@ from wolfscale.backup.store.catalog import Catalog, size_of
 from wolfscale.backup.store.choice import Choice, choose
 from wolfscale.backup.store.names import Manifest
 from wolfscale.backup.store.stored_cluster import StoredCluster
-from wolfscale.backup.store.suspects import of_restore, suspect_ranges
+from wolfscale.backup.store.suspects import of_data, suspect_ranges
 from wolfscale.backup.take import Taken, take
 from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
@@ -156,9 +156,7 @@ def _listed(catalog: Catalog, backup: Manifest) -> str:
     words = f"ended {ended}, up to transaction {backup.last}, {size}, {kind}"
     if catalog.has_log(backup):
         return words
-    suspect = (
-        may_differ(each.tables, each.reason) for each in of_restore(catalog, backup, backup.last.sequence)
-    )
+    suspect = (may_differ(each.tables, each.reason) for each in of_data(catalog, backup))
     return "; ".join([words, "restores only that moment, with --backup", *suspect])
 
 

@@ -1,23 +1,19 @@
 """`/cluster/verify` compares the members' data, and `/cluster/repair` makes a follower's equal."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Request
 
-from wolfscale.api.problems import Problem, ProblemBody, change_problem
+from wolfscale.api.problems import ProblemBody, asking
 from wolfscale.api.services import Services
 from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
 from wolfscale.api.verification import (
     AcceptReport,
     AcceptRequest,
-    DataVerifier,
     Named,
     RepairReport,
     RepairRequest,
-    VerifyFailed,
     VerifyReport,
     VerifyRequest,
 )
@@ -36,26 +32,17 @@ def router(services: Services) -> APIRouter:
     """Return the routes that compare and repair the members' data."""
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute, responses=_RESPONSES)
 
-    @contextmanager
-    def asking() -> Iterator[DataVerifier]:
-        if services.verifier is None:
-            raise Problem(503, "starting", "this node is starting; try again")
-        try:
-            yield services.verifier
-        except VerifyFailed as error:
-            raise change_problem(error, "member") from error
-
     @routes.post("/cluster/verify")
     async def start_comparison(body: VerifyRequest, request: Request) -> VerifyReport:
         """Begin to compare the members' data. The comparison ends if nobody asks for its report for 15 s."""
         entry_of(request).describe(action="verify", tables=_name(body))
-        with asking() as verifier:
+        with asking(services.verifier, "member") as verifier:
             return await verifier.start(body)
 
     @routes.get("/cluster/verify/report")
     async def comparison_report(id: _Word) -> VerifyReport:
         """Return a comparison's progress and findings."""
-        with asking() as verifier:
+        with asking(services.verifier, "member") as verifier:
             return await verifier.report(id)
 
     @routes.post("/cluster/repair")
@@ -63,20 +50,20 @@ def router(services: Services) -> APIRouter:
         """Begin to make tables of a follower equal to the leader's; it serves no reads meanwhile."""
         tables = ", ".join(map(_name, body.tables))
         entry_of(request).describe(action="repair", member=body.member, source=body.source, tables=tables)
-        with asking() as verifier:
+        with asking(services.verifier, "member") as verifier:
             return await verifier.repair(body)
 
     @routes.get("/cluster/repair/report")
     async def repair_report(member: _Word) -> RepairReport:
         """Return what a member's newest repair did."""
-        with asking() as verifier:
+        with asking(services.verifier, "member") as verifier:
             return await verifier.repair_report(member)
 
     @routes.post("/cluster/accept-skipped")
     async def accept_skipped(body: AcceptRequest, request: Request) -> AcceptReport:
         """Clear the error about what a forced recovery has skipped; copies may then be replaced again."""
         entry_of(request).describe(action="accept-skipped", ids=", ".join(body.ids))
-        with asking() as verifier:
+        with asking(services.verifier, "member") as verifier:
             return await verifier.accept(body)
 
     return routes

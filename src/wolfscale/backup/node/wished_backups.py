@@ -18,7 +18,7 @@ from wolfscale.replication.members.backups import BackupOutcome
 
 RPC: Final = "backup.wish"
 CALL_SECONDS: Final = 15.0
-MOST_WISHES: Final = 100
+MAX_WISHES: Final = 100
 """A node holds at most so many requests that wait, and as many outcomes."""
 _OBSTACLE: Final = "its data is not known to be sound, it is the donor of a clone, or it hears no leader"
 
@@ -66,7 +66,7 @@ class WishedBackups:
     def take(self, outcomes: Mapping[str, BackupOutcome]) -> None:
         """Note how requests have ended."""
         self._waiting = {id_: wish for id_, wish in self._waiting.items() if id_ not in outcomes}
-        self._outcomes = dict([*{**self._outcomes, **outcomes}.items()][-MOST_WISHES:])
+        self._outcomes = dict([*{**self._outcomes, **outcomes}.items()][-MAX_WISHES:])
 
     def fail(self, problem: str) -> None:
         """End the requests that wait, since the uploader's process has failed."""
@@ -113,8 +113,8 @@ class WishedBackups:
             return "cannot learn from a leader what is committed"
         if self._lifecycle is None or not self._announcement.backups.keeps:
             return "is no longer the uploader"
-        if len(self._waiting) >= MOST_WISHES:
-            return f"has {MOST_WISHES} requests for a backup already"
+        if len(self._waiting) >= MAX_WISHES:
+            return f"has {MAX_WISHES} requests for a backup already"
         wish = Wish(id=secrets.token_hex(8), sequence=self._lifecycle.committed_sequence, is_full=is_full)
         self._waiting[wish.id] = wish
         return self._report(wish.id)

@@ -7,7 +7,7 @@ from itertools import accumulate
 
 from wolfscale.backup.store.catalog import Catalog, first_second
 from wolfscale.backup.store.names import Manifest, backup_of, log_file, manifest_name, term_marks, upload_of
-from wolfscale.backup.store.suspects import of_restore
+from wolfscale.backup.store.suspects import of_data
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,7 +90,7 @@ def _one_a_period(catalog: Catalog, period: str, count: int) -> Iterator[str]:
     for backup in (each for each in catalog.backups if count and not each.base):
         periods.setdefault(datetime.fromtimestamp(backup.began_at, UTC).strftime(period), []).append(backup)
     for backups in list(periods.values())[-count - 1 :]:
-        yield min(backups, key=lambda each: bool(of_restore(catalog, each, each.last.sequence))).name
+        yield min(backups, key=lambda each: bool(of_data(catalog, each))).name
 
 
 def _old_backups(backups: list[Manifest], now: float, keep: float) -> list[Manifest]:

@@ -24,8 +24,7 @@ def against(catalog: Catalog, backup: Manifest) -> list[Suspicion]:
     """Return the suspicions against a backup: recorded ones, its base's, and what later manifests imply."""
     found = {each.id: each for each in catalog.suspicions if each.covers(backup)}
     if backup.base:
-        base = catalog.full_of(backup)
-        found |= {each.id: each for each in of_restore(catalog, base, base.last.sequence)}
+        found |= {each.id: each for each in of_data(catalog, catalog.full_of(backup))}
     later = catalog.backups[catalog.backups.index(backup) :]
     for lineage in sorted({each.lineage for each in later if each.lineage > backup.lineage}):
         implied = of_last_resort(catalog, lineage)
@@ -41,6 +40,11 @@ def undecided(catalog: Catalog) -> list[Suspicion]:
 def of_restore(catalog: Catalog, backup: Manifest, sequence: int) -> list[Suspicion]:
     """Return the suspicions against a restore of a backup and the log up to a GTID sequence number."""
     return [each for each in against(catalog, backup) if sequence > each.after]
+
+
+def of_data(catalog: Catalog, backup: Manifest) -> list[Suspicion]:
+    """Return the suspicions against a backup's own data, which hold even if no log is applied to it."""
+    return of_restore(catalog, backup, backup.last.sequence)
 
 
 def suspect_ranges(catalog: Catalog) -> list[SuspectRange]:

@@ -135,7 +135,7 @@ class BackupUploads:
                     DifferentialWriter,
                     base=Base(name=base.name, checksum=base.checksum, data_bytes=base.data_bytes),
                     hashes=hashes,
-                    most_bytes=schedule.largest_share * base.stored_bytes,
+                    max_bytes=schedule.largest_share * base.stored_bytes,
                 )
                 return replace(await self._parts(directory, copy, make_writer, schedule), base=base.name)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from wolfscale.backup.restore import may_differ
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.names import Manifest
-from wolfscale.backup.store.suspects import of_restore
+from wolfscale.backup.store.suspects import of_data
 from wolfscale.backup.uploader.orders import Wish
 from wolfscale.replication.members.backups import BackupOutcome
 
@@ -33,13 +33,12 @@ class Wishes:
 
     def grant(self, catalog: Catalog, backup: Manifest) -> None:
         """End the wishes that a new backup meets, even if it was under way when they came."""
-        sequence = backup.last.sequence
-        suspect = (may_differ(each.tables, each.reason) for each in of_restore(catalog, backup, sequence))
+        suspect = (may_differ(each.tables, each.reason) for each in of_data(catalog, backup))
         outcome = BackupOutcome(
             name=backup.name, base=backup.base, stored_bytes=backup.stored_bytes, suspect="; ".join(suspect)
         )
         for wish in self.waiting:
-            if wish.sequence <= sequence and not (wish.is_full and backup.base):
+            if wish.sequence <= backup.last.sequence and not (wish.is_full and backup.base):
                 self.outcomes[wish.id] = outcome
 
     def fail(self, wishes: Iterable[Wish], problem: str) -> None:
