@@ -360,6 +360,13 @@ ROWS: list[Row] = [
         "start a member with MariaDB 11.8",
     ),
     (
+        "refused release",
+        with_member(2, host=HostStatus(old_members=("node-4",))),
+        ERROR,
+        "older than 0.7.0 are refused: node-4",
+        "upgrade them to 0.7.0 first",
+    ),
+    (
         "older version",
         with_version("10.11.13-MariaDB-log"),
         INFO,

@@ -471,6 +471,13 @@ WARNING_ROWS: list[Row] = [
         "leader last",
     ),
     (
+        "old proxies",
+        with_member(2, host=HostStatus(old_proxies=("10.0.0.9",))),
+        WARNING,
+        "0.7.0 or older are connected from 10.0.0.9",
+        "upgrade them",
+    ),
+    (
         "clock ahead",
         with_member(2, host=HostStatus(clock_offset_seconds=7200.0)),
         WARNING,

@@ -15,7 +15,7 @@ from wolfscale.cluster.links.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
 
-KIND = "confirmed-session"
+KIND = "login-session"
 
 
 def saying(text: bytes) -> StreamHandler:

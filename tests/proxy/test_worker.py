@@ -46,8 +46,8 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
         assert view.writable
         return await node.open_leader(proxy_header)
 
-    async def request_login(*_arguments: object) -> None:
-        return None
+    async def request_login(_links: object, _view: View, request: bytes, pipelined: bool) -> trio.abc.Stream:
+        return await node.request_login(request, pipelined=pipelined)
 
     monkeypatch.setattr(worker.LeaderLinks, "open", open_leader)
     monkeypatch.setattr(worker.LeaderLinks, "request_login", request_login)
@@ -70,6 +70,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
 
     async with trio.open_nursery() as nursery, trio.open_nursery() as node_tasks:
         node_tasks.start_soon(node.watch)
+        node.link_to_leader(node_tasks)
         node_tasks.start_soon(publish)
         node_tasks.start_soon(functools.partial(serve_control, is_local=True), stream, views, handle)
         nursery.start_soon(worker._run, _options(listening, proxy_end, passed_on, memory))

@@ -267,6 +267,8 @@ class HostStatus(Shown):
         worker_loads: the load of each of its proxy workers; empty when unknown.
         failed_tasks: its tasks that have failed lately.
         deadly_statements: its clients' statements that were lately in flight on two servers that were lost.
+        old_members: the names of the members that it refuses, because their releases are too old.
+        old_proxies: the hosts of the standalone proxies and commands up to 0.7.0 that are connected to it.
     """
 
     version: str = ""
@@ -289,6 +291,8 @@ class HostStatus(Shown):
     worker_loads: tuple[LoadStatus, ...] = ()
     failed_tasks: tuple[FailedTaskStatus, ...] = ()
     deadly_statements: tuple[DeadlyStatementStatus, ...] = ()
+    old_members: tuple[str, ...] = ()
+    old_proxies: tuple[str, ...] = ()
 
 
 class MemberStatus(Shown):

@@ -134,7 +134,8 @@ class RepairReport(Shown):
     fetched_rows: int
     saved_in: str
     error: str
-    rebuilds_indexes: bool = False
+    # 0.7.0: without this field, its commands do not count a wrong index as repaired.
+    rebuilds_indexes: bool = True
 
 
 class DataVerifier(Protocol):

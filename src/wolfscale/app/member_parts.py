@@ -30,6 +30,7 @@ from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
 from wolfscale.cluster.links.node_lease import NodeLease
 from wolfscale.cluster.links.peer_sessions import PeerSessions
 from wolfscale.cluster.metrics.registry import build_registry
+from wolfscale.cluster.old_proxies import announcing_old_proxies
 from wolfscale.cluster.partitions import Partitions
 from wolfscale.cluster.peer_streams import PeerStreams
 from wolfscale.cluster.proxy_calls.account_lookup import AccountLookup
@@ -235,7 +236,9 @@ class MemberParts:
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
                     show_problem=lambda problem: announcement.show_of_host(proxy_problem=problem),
                 )
-                self.takeovers.handle_stream("watch", self.workers.watch)
+                self.takeovers.handle_stream(
+                    "watch", announcing_old_proxies(self.workers.watch, announcement)
+                )
             PeerStreams(
                 node,
                 parts.database,

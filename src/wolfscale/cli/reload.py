@@ -23,8 +23,7 @@ def command(config: ConfigOption = None) -> None:
         raise CommandError(
             f"no node or proxy on this machine runs with {path}",
             exit_code=Exit.UNREACHABLE,
-            next_step="give --config the file that it was started with; one that was started before 0.6.0 "
-            "needs a restart",
+            next_step="give --config the file that it was started with",
         )
     errors = [error for outcome in outcomes if (error := _show(outcome)) is not None]
     if errors:

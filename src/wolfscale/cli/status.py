@@ -149,7 +149,7 @@ def _verification(status: NodeStatus) -> str:
 
 
 def _failover(status: NodeStatus) -> str:
-    """Return the status line about failover, which is empty without a leader or from an older release."""
+    """Return the status line about failover, which is empty without a leader."""
     failover = status.failover
     if failover is None:
         return ""

@@ -18,6 +18,7 @@ from wolfscale.common.tasks.threads import Refresh
 from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.config import Config
 from wolfscale.node.storage.raft_storage import WAL_NAME
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect
 from wolfscale.replication.members.slowness import SlownessNotice
@@ -36,6 +37,7 @@ class Announcement:
         config: the node's configuration.
         leader: a function that returns the leader's id, or an empty string if no leader is known.
         address: a function that returns the address at which peers reach the node.
+        old_members: a function that returns the ids of the members that are refused as too old.
 
     Attributes:
         log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
@@ -54,7 +56,14 @@ class Announcement:
         deadly_statements: the statements that the node's proxies have given up.
     """
 
-    def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
+    def __init__(
+        self,
+        config: Config,
+        *,
+        leader: Callable[[], str],
+        address: Callable[[], str],
+        old_members: Callable[[], Iterable[str]] = tuple,
+    ) -> None:
         self.side_tasks = SideTasks()
         self.deadly_statements = DeadlyStatements()
         self.log_problem = ""
@@ -69,6 +78,7 @@ class Announcement:
         self.import_state = b""
         self._directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
+        self._old_members = old_members
         self._config = config
         self._address = address
         self._published_address = self._api_url = self._mysql_address = ""
@@ -132,6 +142,7 @@ class Announcement:
             self._host,
             clock=time.time(),
             log_problem=self.log_problem,
+            old_members=tuple(map(node_name, self._old_members())),
             failed_tasks=self.side_tasks.failed,
             deadly_statements=self.deadly_statements.recent,
             **self._shown_of_host,

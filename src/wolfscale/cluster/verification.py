@@ -150,7 +150,7 @@ class Verifications:
             case _Repair():
                 if call.tables:
                     await lifecycle.repair.request(call.tables, call.source)
-                    with suppress(RpcUnavailable, RpcUncertain, RpcFailed):  # an old leader keeps no verdicts
+                    with suppress(RpcUnavailable, RpcUncertain, RpcFailed):
                         payload = msgspec.msgpack.encode(call)
                         await self._node.call(None, OVERRULE, payload, timeout=CALL_SECONDS / 3)
                 return lifecycle.repair.outcome

@@ -1,7 +1,6 @@
 """A node observes the changes of leader, stores its records of them, and exchanges them with its peers.
 
-The records are not in the log, so they cost a commit nothing, and members of older releases need not know
-them. Nothing but `wolfscale history` depends on them.
+The records are not in the log, so they cost a commit nothing. Only `wolfscale history` depends on them.
 """
 
 import contextlib
@@ -143,7 +142,7 @@ class LeaderHistory:
     async def _exchange(self) -> None:
         async def call(address: str) -> None:
             payload = msgspec.json.encode(self._records)
-            with contextlib.suppress(NodeError):  # the peer is down, or of an older release
+            with contextlib.suppress(NodeError):  # the peer is down
                 self._receive(await self._rpc.call(address, EXCHANGE, payload, timeout=EXCHANGE_SECONDS))
 
         raft, conflicts = self._driver.raft, self._driver.guard.conflicts

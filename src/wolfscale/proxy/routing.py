@@ -422,7 +422,7 @@ def _why_not_split(
         return "wolfscale_consistency is 'leader'"
     if (isolation := facts.transaction.isolation(facts.isolation)) not in (REPEATABLE_READ, READ_COMMITTED):
         return f"its isolation level is {isolation.decode()}"
-    if isolation == READ_COMMITTED and (view.elsewhere or not view.knows_leases):
+    if isolation == READ_COMMITTED and view.elsewhere:
         return "READ COMMITTED needs a node's read lease"
     if not view.writable or view.ending or not (view.database_ready or view.elsewhere):
         return "the leader or the local server is not ready"

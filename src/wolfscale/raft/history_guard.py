@@ -102,8 +102,7 @@ class HistoryGuard:
     def _conflict_of_append(self, append: Append) -> str | None:
         """Compare the entries of an Append with those that the log already holds.
 
-        Histories do not suffice: older releases send none, and a leader that was put back with its memory
-        continues its term.
+        Histories do not suffice: a leader that was put back with its memory continues its term.
         """
         log = self._log
         if append.prev_term == self._terms.last_term and append.prev_index >= log.last_index:

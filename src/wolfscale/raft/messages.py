@@ -42,7 +42,7 @@ class VoteResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     quiet_ms: int = 0
     """The sender has neither led nor heard a leader for at least this long, and so has confirmed no lease.
 
-    Releases before 0.8.0 can decode only 0.
+    Release 0.7.0 can decode only 0.
     """
 
 
@@ -129,7 +129,6 @@ class Receipt(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 LEASE_MESSAGES = (ReadRequest, ReadResponse, Receipt)
-"""Releases before 0.5.0 cannot decode these messages."""
 
 Message = (
     RequestPreVote

@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from wolfscale import __version__
 from wolfscale.cluster.links.followed_cluster import FollowedCluster
 from wolfscale.cluster.links.session_backends import SessionBackends, session_backends
 from wolfscale.common import logs
@@ -78,8 +79,8 @@ class Network:
         for node in self.nodes.values():
             node.change(**fields)
 
-    async def open_stream(self, address: str, kind: str) -> trio.abc.Stream:
-        assert kind == "watch"
+    async def open_stream(self, address: str, kind: str, release: bytes) -> trio.abc.Stream:
+        assert (kind, release) == ("watch", __version__.encode())
         name = self._aliases.get(address, address).partition(":")[0]
         node = self.nodes.get(name)
         if node is None or not node.up:
@@ -95,14 +96,12 @@ class Network:
         with contextlib.suppress(ControlLost):
             await serve_control(stream, node.views, node.respond, callers=node.callers)
 
-    def turn(self, _address: str, _kind: str):
-        return contextlib.nullcontext()
+    async def open_leader(self, view: View, header: bytes) -> Opened:
+        return await self.open_nonblocking_stream(view.leader_address, "leader", header)
 
     async def open_nonblocking_stream(
         self, address: str, kind: str, header: bytes = b"", **_options: object
     ) -> Opened:
-        if kind in ("login-session", "shared-session"):
-            raise StreamRefused(address, "a node that does not know it")
         self.opened.append((address, kind, header))
         return Opened()
 
@@ -128,6 +127,7 @@ async def followed(
         async with trio.open_nursery() as nursery:
             network = Network(nursery, aliases=aliases)
             cluster = FollowedCluster(network, peers, limits)  # type: ignore[arg-type]
+            cluster.leader_links.open = network.open_leader
             nursery.start_soon(cluster.watch)
             await until(cluster, lambda: len(chosen(cluster, 2)) == 2)
             yield cluster, network
@@ -246,7 +246,7 @@ async def test_session_reads_on_the_leader_until_a_follower_serves() -> None:
         assert not session.reselect_reader()
         assert session.views.current.is_leader
         await session.open_local(b"header")
-        assert network.opened == [("a:7400", "session", b"header")]
+        assert network.opened == [("a:7400", "leader", b"header")]
         network["c"].change(readable=True)
         await until(cluster, lambda: not session.views.current.is_leader)
         assert session.reselect_reader()

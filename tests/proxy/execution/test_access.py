@@ -20,7 +20,6 @@ FOLLOWER = View(
     leader="a",
     writable=True,
     database_ready=True,
-    knows_leases=True,
     committed_sequence=10,
     applied_sequence=10,
 )

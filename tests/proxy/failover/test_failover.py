@@ -12,11 +12,9 @@ from pymysql.constants import CLIENT, SERVER_STATUS
 
 from tests.support.lost_packets import lose_packets
 from tests.support.process_list import AS_SENT
-from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from tests.support.waiting import until
-from wolfscale.host.net import dead_peers
-from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.framing import packet
@@ -833,7 +831,7 @@ async def test_nobody_waits_for_an_old_leader_to_let_him_in(
     async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         frozen, request = trio.Event(), proxy.request_login
 
-        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
+        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream:
             if proxy.views.current.term == 1:
                 frozen.set()
                 await trio.sleep_forever()
@@ -855,7 +853,7 @@ async def test_session_whose_turn_to_connect_comes_late_is_served(
     async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         request = proxy.request_login
 
-        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
+        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream:
             await trio.sleep(1.1)
             return await request(*arguments, **options)
 
@@ -984,36 +982,16 @@ async def test_node_that_leads_serves_reads_and_writes_on_one_connection(servers
         assert proxy.listener.statistics.local_statements == 1
 
 
-async def test_statement_on_its_way_to_a_lost_machine_gets_a_response_without_a_new_leader(
-    servers: Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
+async def test_statement_on_its_way_to_a_lost_machine_gets_a_response_without_a_new_leader(servers) -> None:
     async with cluster(servers) as proxy, trio.open_nursery() as nursery:
-        far_ends: list[trio.SocketStream] = []
-
-        async def forward(source: trio.abc.Stream, sink: trio.abc.Stream) -> None:
-            async with source, sink:
-                with contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                    async for data in source:
-                        await sink.send_all(data)
-
-        async def open_over_network(header: bytes) -> trio.abc.Stream:
-            [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-            near = socket.create_connection(listener.socket.getsockname())
-            far = await listener.accept()
-            await listener.aclose()
-            server = await Cluster.open_leader(proxy, header)
-            nursery.start_soon(forward, far, server)
-            nursery.start_soon(forward, server, far)
-            far_ends.append(far)
-            return NonblockingStream(near)
-
-        proxy.link = None
-        monkeypatch.setattr(proxy, "open_leader", open_over_network)
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            near = socket.create_connection(listener.getsockname())
+            far, _ = listener.accept()
+        proxy.link_to_leader(nursery, near, far)
+        nursery.start_soon(proxy.link.close_when_unresponsive, 0)
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, "UPDATE t SET v = 'one' WHERE id = 1")
-        for far in far_ends:
-            lose_packets(far.socket)
+        lose_packets(far)
         await proxy.run(_expect, connection, "UPDATE t SET v = 'two' WHERE id = 1", Errno.ERROR_DURING_COMMIT)
         connection.close()
         nursery.cancel_scope.cancel()

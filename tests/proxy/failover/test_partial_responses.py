@@ -51,10 +51,10 @@ class Leader:
 
     def __init__(self, proxy, nursery):
         self.packets_left = None
-        self._proxy, self._open, self._nursery = proxy, proxy.open_leader, nursery
-        proxy.link, proxy.open_leader = None, self._open_leader
+        self._proxy, self._open, self._nursery = proxy, proxy.open_primary, nursery
+        proxy.open_primary = self._open_primary
 
-    async def _open_leader(self, proxy_header):
+    async def _open_primary(self, proxy_header):
         server = await self._open(proxy_header)
         if self._proxy.views.current.term > 1:
             return server
@@ -76,7 +76,9 @@ class Leader:
                 while self.packets_left != 0:
                     await proxy.send_all(packet(await packets.read(), packets.next_sequence - 1))
                     if self.packets_left is not None:
-                        await until(lambda: not has_unread_bytes(received), every=0)
+                        await until(
+                            lambda: not has_unread_bytes(received, self._proxy.link.plain_socket), every=0
+                        )
                         self.packets_left -= 1
             nursery.cancel_scope.cancel()
         if self.packets_left == 0:

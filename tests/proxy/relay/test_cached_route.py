@@ -40,7 +40,7 @@ OTHERS = (
 )
 CLIENTS = (MODERN_CLIENT, OLD_CLIENT, MODERN_CLIENT & ~int(Capability.SESSION_TRACK))
 PLACES = {"follower": {}, "leader": {"is_leader": True}, "standalone": {"elsewhere": True}}
-VIEW_FLAGS = ("writable", "ending", "is_leader", "database_ready", "crowded", "knows_leases", "cut_off")
+VIEW_FLAGS = ("writable", "ending", "is_leader", "database_ready", "crowded", "cut_off")
 FOREVER = 1 << 62
 NOT_COMPARED = frozenset(
     {
@@ -87,7 +87,7 @@ class Run:
         views.progress, views._comes_with_views = Progress(self.numbers), False
         views.names = ReplicaSafeNames(views.progress)
         views.lease = None if place == "standalone" else ReadLease(self.numbers, self.requests, self.tables)
-        session.change(knows_leases=True, node="here.1", leader="there.2", **PLACES[place])
+        session.change(node="here.1", leader="there.2", **PLACES[place])
         self.usual_view = views.current
         session.context.limits.staleness.max_seconds = chance.choice((0, 1))
         session.reader.used = session.writer.used = 0.0

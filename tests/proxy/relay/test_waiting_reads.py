@@ -50,7 +50,7 @@ def clock(monkeypatch):
 @asynccontextmanager
 async def leased(level=Level.CLUSTER, **view):
     """Yield a session whose node has a lease, and has received transaction 5 of the table that it reads."""
-    session, numbers = following(CAPABILITIES, knows_leases=True, **view), SharedNumbers()
+    session, numbers = following(CAPABILITIES, **view), SharedNumbers()
     tables = TableChanges(None, numbers)
     numbers.lease_until[0], numbers.lease_term[0] = 1 << 62, 1
     tables._of_reads[session.classifier.classify(READ, session.context.settings.mode).reads, b""] = (0,)

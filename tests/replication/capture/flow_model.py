@@ -45,8 +45,6 @@ class Replica:
     blocked: bool = False
     """It applies nothing; `tells_lock` is whether its notice says so."""
     tells_lock: bool = True
-    tells_rates: bool = True
-    """Versions up to 0.5.0 do not."""
     backlog: Backlog = field(default_factory=Backlog)
     done_seconds: float = 0.0
     positions: deque[tuple[float, int]] = field(default_factory=deque)
@@ -176,6 +174,6 @@ class Model:
             committed_sequence=committed,
             lag_seconds=backlog.lag_seconds(self.now, applied),
             catch_up_seconds=backlog.estimate(self.now, applied, committed - applied).seconds,
-            apply_rates=backlog.rates if replica.tells_rates else None,
+            apply_rates=backlog.rates,
             lock=LockNotice() if locked else None,
         )

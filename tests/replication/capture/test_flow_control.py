@@ -22,7 +22,6 @@ LONG_STATEMENTS = {
     "update without a key": Transaction(size=50_000, write_seconds=0, apply_seconds=60),
 }
 seeds = pytest.mark.parametrize("seed", range(2))
-versions = pytest.mark.parametrize("tells_rates", [True, False], ids=["current", "0.5.0"])
 long_statements = pytest.mark.parametrize("statement", LONG_STATEMENTS.values(), ids=LONG_STATEMENTS)
 
 
@@ -45,7 +44,7 @@ def test_lag_is_bounded_for_any_writers_and_they_go_as_fast_as_the_follower(seed
         write_seconds=apply_seconds * writers / ratio,
         apply_seconds=apply_seconds,
     )
-    model = Model(seed, [Replica(tells_rates=seed % 3 > 0), Replica(speed=choose.uniform(0.1, 1))])
+    model = Model(seed, [Replica(), Replica(speed=choose.uniform(0.1, 1))])
     model.write(transaction, writers=writers)
     model.run(200)
     assert model.longest_backlog(since=150) < LIMIT_SECONDS + 1 + PACED_GROUPS * apply_seconds
@@ -104,9 +103,8 @@ def test_follower_that_keeps_up_but_reports_late_slows_nobody_at_the_lowest_limi
 
 @seeds
 @long_statements
-@versions
-def test_long_statement_slows_nobody(seed: int, statement: Transaction, tells_rates) -> None:
-    model = Model(seed, [Replica(tells_rates=tells_rates)])
+def test_long_statement_slows_nobody(seed: int, statement: Transaction) -> None:
+    model = Model(seed, [Replica()])
     model.write(SMALL, writers=2)
     model.run(10)
     model.write(statement, repeat=False)
@@ -118,9 +116,8 @@ def test_long_statement_slows_nobody(seed: int, statement: Transaction, tells_ra
 
 
 @seeds
-@versions
-def test_long_ddl_statements_in_a_row_slow_nobody(seed: int, tells_rates) -> None:
-    model = Model(seed, [Replica(tells_rates=tells_rates)])
+def test_long_ddl_statements_in_a_row_slow_nobody(seed: int) -> None:
+    model = Model(seed, [Replica()])
     model.write(SMALL)
     for _ in range(4):
         model.write(ALTER, repeat=False)

@@ -21,16 +21,13 @@ SMALL = Transaction(size=300, write_seconds=0.1, apply_seconds=0.001)
 HUGE = 1 << 30
 
 
-@pytest.mark.parametrize(
-    ("waits", "transactions", "tells_rates"),
-    [("writers", 1, True), ("responses", 2, True), ("writers", 1, False)],
-)
+@pytest.mark.parametrize(("waits", "transactions"), [("writers", 1), ("responses", 2)])
 @pytest.mark.parametrize("megabytes_a_second", [1, 4, 30])
 @pytest.mark.parametrize("seconds", [0.2, 3, 30])
 def test_job_is_held_to_the_follower_and_small_commits_keep_their_speed(
-    seconds, megabytes_a_second, waits, transactions, tells_rates
+    seconds, megabytes_a_second, waits, transactions
 ):
-    model = Model(0, [Replica(tells_rates=tells_rates)])
+    model = Model(0, [Replica()])
     size = int(seconds * megabytes_a_second * 1e6)
     model.write(SMALL, writers=2)
     model.write(Transaction(size=size, write_seconds=seconds / 4, apply_seconds=seconds, waits=waits))
@@ -76,9 +73,7 @@ def behind(limit_seconds=LIMIT_SECONDS):
 
 
 def lagging(bytes_per_second):
-    rates = (
-        ApplyRates(groups_per_second=2000, bytes_per_second=bytes_per_second) if bytes_per_second else None
-    )
+    rates = ApplyRates(groups_per_second=2000, bytes_per_second=bytes_per_second)
     return MemberNotice(
         applied_sequence=1, committed_sequence=9, lag_seconds=30, catch_up_seconds=60, apply_rates=rates
     )
@@ -90,11 +85,10 @@ def test_fast_load_earns_no_credit_for_the_job_after_it():
     assert throttler.throttled.writers == (2,)
 
 
-@pytest.mark.parametrize("bytes_per_second", [10e6, None], ids=["current", "0.5.0"])
-def test_upload_does_not_wait_for_ddl(bytes_per_second):
+def test_upload_does_not_wait_for_ddl():
     throttler = throttler_after((200, ""), (100_000, "files"), (4 << 20, "files"))
     throttler.add_ddl(2, 60)
-    throttler.observe(6, lagging(bytes_per_second))
+    throttler.observe(6, lagging(10e6))
     assert throttler.throttled == ThrottledSessions(alters=True)
 
 

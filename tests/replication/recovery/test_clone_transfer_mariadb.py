@@ -26,16 +26,15 @@ async def read_to_end(inbox: Inbox) -> None:
             pass
 
 
-@pytest.mark.parametrize("resumable", [True, False], ids=["compressed and often broken", "plain"])
-async def test_clone_over_each_kind_of_stream_is_complete(resumable: bool) -> None:
+async def test_clone_over_a_stream_that_often_breaks_is_complete_and_compressed() -> None:
     async with serving() as source, scratch_node(source.node.log) as recipient:
         await source.primary.execute("INSERT INTO app.t SELECT seq, SHA2(seq, 512) FROM app.seq_1_to_10000")
-        if resumable:
-            source.limit = 400_001
-        state, stream = CloneState(), source.open(resumable=resumable)
+        source.limit = 400_001
+        state, stream = CloneState(), source.open()
         await receive_clone(recipient.database, recipient.store, stream, state, source.reconnect)
         sent = sum(stream.received for stream in source.streams)
-        assert (len(source.streams) > 3) == (sent < state.received_bytes / 2) == resumable
+        assert len(source.streams) > 3
+        assert sent < state.received_bytes / 2
         assert state.total_bytes == pytest.approx(state.received_bytes, rel=0.5)
         await recipient.boot()
         assert await application_of(recipient) == await application_of(source.node)

@@ -26,13 +26,13 @@ class Distant:
     def __init__(self, proxy: Cluster, nursery: trio.Nursery) -> None:
         self.seconds, self.round_trips, self.bytes_left = 0.0, 0, math.inf
         self.has_died = trio.Event()
-        self._proxy, self._open, self._nursery = proxy, proxy.open_leader, nursery
+        self._proxy, self._open, self._nursery = proxy, proxy.open_primary, nursery
         self._has_responded = True
 
     def die_after(self, size: int) -> None:
         self.bytes_left, self.has_died = size, trio.Event()
 
-    async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
+    async def open_primary(self, proxy_header: bytes) -> trio.abc.Stream:
         ours, theirs = socket.socketpair()
         self._nursery.start_soon(self._carry, NonblockingStream(theirs), await self._open(proxy_header))
         return NonblockingStream(ours)
@@ -83,8 +83,7 @@ async def distant(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
     async with trio.open_nursery() as nursery:
         async with cluster(pair) as proxy:
             proxy.let_log_tell()
-            proxy.link = None
             leader = Distant(proxy, nursery)
-            monkeypatch.setattr(proxy, "open_leader", leader.open_leader)
+            monkeypatch.setattr(proxy, "open_primary", leader.open_primary)
             yield proxy, leader
         nursery.cancel_scope.cancel()

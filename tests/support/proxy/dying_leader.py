@@ -44,7 +44,7 @@ class Dying:
 
     def __init__(self, proxy: Cluster) -> None:
         self._proxy = proxy
-        self._open = proxy.open_leader
+        self._open = proxy.open_primary
         self._nursery: trio.Nursery | None = None
         self._cut_there = self._cut_back = False
         self._at: bytes | None = None
@@ -63,7 +63,7 @@ class Dying:
             yield self
             self._nursery.cancel_scope.cancel()
 
-    async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
+    async def open_primary(self, proxy_header: bytes) -> trio.abc.Stream:
         server = await self._open(proxy_header)
         if self._proxy.views.current.term > 1:
             return server
@@ -123,7 +123,9 @@ class Dying:
         await client.send(command)
         with trio.fail_after(60):
             await self._came.wait()
-            await until(lambda: not has_unread_bytes(*self._sockets), every=0.002)
+            await until(
+                lambda: not has_unread_bytes(*self._sockets, self._proxy.link.plain_socket), every=0.002
+            )
         self.meanwhile()
         self._proxy.change(term=2)
         return await client.read_response(command[0])
@@ -135,9 +137,8 @@ async def dying(
 ) -> AsyncIterator[tuple[Cluster, Dying]]:
     async with cluster(pair, limits=limits) as proxy:
         proxy.let_log_tell()
-        proxy.link = None
         leader = Dying(proxy)
-        monkeypatch.setattr(proxy, "open_leader", leader.open_leader)
+        monkeypatch.setattr(proxy, "open_primary", leader.open_primary)
         async with leader.running():
             yield proxy, leader
 

@@ -271,7 +271,7 @@ class Cluster:
         """The proxy's ends of its connections to the leader."""
         self.leaders_lease = LeadersLease()
         self.link: SharedLink | None = None
-        """To the leader's node; None: that is of a release which takes no requests for logins."""
+        """To the leader's node."""
         self.opens_barrier = True
         """A new leader asks for the replays, and opens its barrier after them; otherwise the test does."""
         self.confirms_replays = True
@@ -330,36 +330,23 @@ class Cluster:
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
         return await self._open(self.local.socket_path, proxy_header)
 
-    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
-        if self.link is None or not self.link.takes_channels:
-            return None
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream:
+        if not self.link.takes_channels:
+            raise OSError("the link to the leader broke")
         stream = self.link.open(b"", ConfirmedChannel)
         self.leader_streams.append(stream)
         await stream.send_all(request)
         return stream
 
     def link_to_leader(self, nursery: trio.Nursery, *ends: socket.socket) -> None:
-        """Serve requests for logins as the leader's node does, between two connected sockets."""
-        loop, views = EventLoop(), _LeadersViews(self.views)
+        self.link = link_to_leader(nursery, self, self.leaders_lease, *ends)
 
-        def open_server(_view: View, proxy_header: bytes) -> Any:
-            return self._open(self.pair.primary.socket_path, proxy_header)
-
-        def serve(_header: bytes, stream: NonblockingStream) -> None:
-            link = LinkSessions(lambda: False, ConnectionFile())
-            nursery.start_soon(log_in_and_relay, loop, stream, views, open_server, self.leaders_lease, link)
-
-        ours, theirs = map(NonblockingStream, ends or socket.socketpair())
-        self.link, served = SharedLink(loop, ours), SharedLink(loop, theirs, serve)
-
-        async def run(link: SharedLink) -> None:
-            with contextlib.closing(link), contextlib.closing(served):
-                await loop.run()
-
-        nursery.start_soon(run, self.link)
+    async def open_primary(self, proxy_header: bytes) -> NonblockingStream:
+        """Connect as the leader's node does; a test may replace this to disturb the connection."""
+        return await self._open(self.pair.primary.socket_path, proxy_header)
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
-        stream = await self._open(self.pair.primary.socket_path, proxy_header)
+        stream = await self.open_primary(proxy_header)
         self.leader_streams.append(stream)
         return stream
 
@@ -450,10 +437,10 @@ class Cluster:
     async def report_deadly(self, statement: DeadlyStatement) -> None:
         self.deadly.append(statement)
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
+    async def report_write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
         pass
 
-    async def lock_tables(self, *, term: int, begins: bool) -> None:
+    async def report_table_locks(self, *, term: int, begins: bool) -> None:
         pass
 
     async def members(self) -> list[dict[str, str]]:
@@ -519,7 +506,7 @@ class Cluster:
         records = [*report.entries, *report.running]
         return StatementReport(statements=list(statement_rows(records, user, time.time())), missing=[])
 
-    async def processes(self, *, described: bool = False) -> Processes:
+    async def process_list(self, *, described: bool = False) -> Processes:
         """As two nodes tell it: n, beside the local server, and m, whose server is the primary."""
         sessions: list[dict[str, str]] = await self.listener.respond("sessions", {})
         threads = {}
@@ -604,6 +591,28 @@ class LeadersLease:
     async def confirm(self, term: int, *, is_patient: bool = False) -> Confirmation:
         await trio.lowlevel.checkpoint()
         return Confirmation.RECEIVED if self.confirms() else Confirmation.NONE
+
+
+def link_to_leader(nursery, backends, lease, *ends) -> SharedLink:
+    """Serve requests for logins as the leader's node does, between two connected sockets."""
+    loop, views = EventLoop(), _LeadersViews(backends.views)
+
+    def open_server(_view: View, proxy_header: bytes) -> Any:
+        return backends.open_primary(proxy_header)
+
+    def serve(_header: bytes, stream: NonblockingStream) -> None:
+        sessions = LinkSessions(lambda: False, ConnectionFile())
+        nursery.start_soon(log_in_and_relay, loop, stream, views, open_server, lease, sessions)
+
+    ours, theirs = map(NonblockingStream, ends or socket.socketpair())
+    link, served = SharedLink(loop, ours), SharedLink(loop, theirs, serve)
+
+    async def run() -> None:
+        with contextlib.closing(link), contextlib.closing(served):
+            await loop.run()
+
+    nursery.start_soon(run)
+    return link
 
 
 class _LeadersViews:

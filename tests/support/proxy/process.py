@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import trio
 
-from tests.support.proxy.pair import PASSWORD
+from tests.support.proxy.pair import PASSWORD, LeadersLease, link_to_leader
 from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.host.net.streams import open_unix_stream
 from wolfscale.host.security.certificates import ServerCertificate
@@ -17,6 +17,7 @@ from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.proxy.cluster.accounts import Account, Method
+from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import Processes
@@ -54,10 +55,12 @@ class OneServer:
         await stream.send_all(proxy_header)
         return stream
 
-    open_leader = open_local
+    open_leader = open_primary = open_local
 
-    async def request_login(self, request: bytes, *, pipelined: bool) -> None:
-        return None
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream:
+        stream = self.link.open(b"", ConfirmedChannel)
+        await stream.send_all(request)
+        return stream
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         raise OSError("no node has a log here")
@@ -72,10 +75,10 @@ class OneServer:
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         pass
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
+    async def report_write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
         pass
 
-    async def lock_tables(self, *, term: int, begins: bool) -> None:
+    async def report_table_locks(self, *, term: int, begins: bool) -> None:
         pass
 
     async def plain_names(self, names, since) -> ReplicaSafety:
@@ -126,7 +129,7 @@ class OneServer:
     async def sessions(self) -> list[dict[str, str]]:
         return []
 
-    async def processes(self, *, described: bool = False) -> Processes:
+    async def process_list(self, *, described: bool = False) -> Processes:
         return Processes(rows=[])
 
     async def take_ids(self, count: int) -> list[int]:
@@ -135,8 +138,10 @@ class OneServer:
 
 async def main(path: str, tls: ClientTls | None = None) -> None:
     listening = socket.create_server(("127.0.0.1", 0), backlog=1000)
-    listener = Listener(OneServer(path), ProxySettings(), limits=SessionLimits(login_seconds=60), tls=tls)
+    server = OneServer(path)
+    listener = Listener(server, ProxySettings(), limits=SessionLimits(login_seconds=60), tls=tls)
     async with trio.open_nursery() as nursery:
+        server.link = link_to_leader(nursery, server, LeadersLease())
         await nursery.start(listener.serve, [listening])
         print(listening.getsockname()[1], flush=True)
 

@@ -120,7 +120,7 @@ class Cluster:
         self.max_append_bytes = max_append_bytes
         self.sync = sync
         self.older: set[NodeId] = set()
-        """These members neither send nor take histories or `quiet_ms`, as in an older release."""
+        """These members neither send nor take `quiet_ms`, as in 0.7.0, and write terms without tokens."""
         self.stopped: set[NodeId] = set()
         """These members have stopped because their leader has another history."""
         self._tokens = random.Random(seed)
@@ -235,7 +235,7 @@ class Cluster:
         member = self.members[sender]
         if member.guard.has_news:
             member.told, member.guard.has_news = member.guard.history, False
-        history = None if sender in self.older else member.told
+        history = member.told
         for receiver, message in messages:
             if receiver in self.members and (sender, receiver) not in self.blocked:
                 is_older = isinstance(message, VoteResponse) and not self.older.isdisjoint((sender, receiver))
@@ -363,7 +363,7 @@ class Cluster:
         if (envelope.sender, envelope.receiver) in self.blocked:
             return
         guard = self.members[envelope.receiver].guard
-        if envelope.history is not None and envelope.receiver not in self.older:
+        if envelope.history is not None:
             guard.compare(envelope.sender, envelope.history)
         try:
             guard.step(envelope.sender, envelope.message)

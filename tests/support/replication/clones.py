@@ -133,18 +133,18 @@ class Source:
         )
         self._report, self.outcomes = trio.open_memory_channel[int | str](10)
 
-    def open(self, *, resumable: bool = True, **request) -> trio.abc.Stream:
+    def open(self, **request) -> trio.abc.Stream:
         ours, theirs = map(socket_stream, socket.socketpair())
-        self._nursery.start_soon(self._serve, theirs, Request(recipient="peer", **request), resumable)
+        self._nursery.start_soon(self._serve, theirs, Request(recipient="peer", **request))
         self.streams.append(Counted(ours, self.limit))
         return self.streams[-1]
 
     async def reconnect(self, clone_id: str, received: int) -> trio.abc.Stream:
         return self.open(resume=clone_id, received=received)
 
-    async def _serve(self, stream: trio.abc.Stream, request: Request, resumable: bool) -> None:
+    async def _serve(self, stream: trio.abc.Stream, request: Request) -> None:
         try:
-            if size := await self._donor.serve(stream, request, resumable=resumable):
+            if size := await self._donor.serve(stream, request):
                 self._report.send_nowait(size)
         except CloneFailed as error:
             self._report.send_nowait(str(error))

@@ -32,6 +32,7 @@ BACKUP_CHECKS = (backups.unrestorable, *_LESSER_BACKUP_CHECKS)
 
 CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.replaced,
+    machines.refused_releases,
     cluster.joining,
     cluster.no_leader,
     cluster.leader_takes_no_writes,

@@ -112,6 +112,8 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
     ours = {member.name: member.host.version for member in seen.alive if member.host.version}
     if len(set(ours.values())) > 1:
         yield Settings.RELEASES_DIFFER.finding(versions=listed(ours))
+    if hosts := {host for member in seen.alive for host in member.host.old_proxies}:
+        yield Settings.PROXIES_OLD.finding(hosts=names(sorted(hosts)))
     servers = {
         member.name: member.database.version.removesuffix("-log")  # only a running server adds "-log"
         for member in seen.alive
@@ -121,6 +123,12 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
         yield Settings.SERVERS_DIFFER.finding(versions=listed(servers))
     if untested := {name: version for name, version in servers.items() if is_untested(version)}:
         yield Settings.UNTRIED_SERVER.finding(series=tested_series(), versions=listed(untested))
+
+
+def refused_releases(seen: Seen) -> Iterator[Finding]:
+    """Report the members that others refuse, because their releases are too old."""
+    if refused := {name for member in seen.alive for name in member.host.old_members}:
+        yield Settings.RELEASE_TOO_OLD.finding(nodes=names(sorted(refused)))
 
 
 def older_servers(seen: Seen) -> Iterator[Finding]:

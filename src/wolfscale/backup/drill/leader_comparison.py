@@ -39,9 +39,7 @@ RETRY_SECONDS: Final = 1.0
 SILENCE_SECONDS: Final = 20.0
 """The leader counts as gone when its log, which has a heartbeat each second, is silent for so long."""
 _HEARTBEAT: Final = TableName(SCHEMA, MARKER_TABLE)
-_AS_GUEST: Final = msgspec.msgpack.encode(
-    Opening(member="", term=0, primary=True, yields=True, copies_files=True)
-)
+_AS_GUEST: Final = msgspec.msgpack.encode(Opening(member="", term=0, primary=True, yields=True))
 
 
 class NoCluster(WolfScaleError):

@@ -39,8 +39,9 @@ from wolfscale.replication.members.steps import DatabaseState
 log = logs.logger("wolfscale.app.switch_over")
 
 SWITCH_OVER = "leader.switch"
+# 0.7.0: it calls and serves this RPC; otherwise a field of the other would do.
 WHEN_IDLE = "leader.switch_when_idle"
-"""A switchover that ends no long work has its own RPC, since an older leader would ignore a new field."""
+"""A switchover that ends no long work has its own RPC."""
 CATCH_UP_SECONDS = 5.0
 """The chosen member has this long to apply the committed log, before writes are stopped for a switchover."""
 AFTER_WORK_SECONDS = 20.0

@@ -205,7 +205,7 @@ class SessionCalls:
         try:
             response = await self._node.call(None, HAS_THREAD, str(number).encode(), timeout=SERVER_SECONDS)
         except WolfScaleError:
-            return False  # KILL must work with a leader that hangs, or is of an older release
+            return False  # KILL must work with a leader that hangs
         return response == b"\x01" and is_ambiguous(await self._reports(), number)
 
     async def _reports(self) -> list[NodeProcesses]:

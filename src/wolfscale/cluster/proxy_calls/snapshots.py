@@ -1,7 +1,7 @@
 """The leader's node finds the long snapshots that a switchover would end for good, such as a dump's.
 
 Its MariaDB lists the old transactions that have changed no row, and the proxies say which they could replay.
-One that no proxy reports as replayable counts: a direct client's, or that of an unresponsive or older proxy.
+One that no proxy reports as replayable counts: a direct client's, or that of an unresponsive proxy.
 """
 
 from collections.abc import Mapping, Sequence

@@ -102,7 +102,7 @@ class ViewPublisher:
 
     async def run(self) -> None:
         """Update the views after each change of their inputs, and at no other time, until cancelled."""
-        sources = [self._node.changes, self._own_changes, self.leases.changes]
+        sources = [self._node.changes, self._own_changes]
         moving = [self._node.log.changes]
         if self._database is not None:
             sources.append(self._database.time_zone_changes)
@@ -260,7 +260,6 @@ class ViewPublisher:
             locks_first=self._locks_first,
             cut_off=self._is_cut_off(),
             is_slow=bool(self._announcement.slowness.cause),
-            knows_leases=self.leases.are_supported,
             election_seconds=self._election_seconds,
         )
         if database is None or lifecycle is None:

@@ -23,7 +23,7 @@ class LockedSlots(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @classmethod
     def unknown(cls, term: int, until: int) -> LockedSlots:
-        """Return the list for locks whose tables are not named, as by a former leader or an older release."""
+        """Return the list for locks whose tables are not named, such as a former leader's."""
         return cls(version=(term, 0), until=((ANY_TABLE, until),))
 
     @property

@@ -13,7 +13,7 @@ channel are dropped.
 | 0, open | a header for the code that serves the channel |
 | 1, data | the channel's bytes |
 | 2, window | the number of bytes that the receiver has read (u32) |
-| 2, half-close | nothing; older releases take it for a window of 0 bytes, but would reject a new kind |
+| 2, half-close | nothing. It has the kind of a window, which is how release 0.7.0 sends and reads it |
 | 3, close | nothing |
 
 No channel has the number 0. An idle link sends a window frame for it, so that the peer's machine has

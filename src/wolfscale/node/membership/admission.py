@@ -15,6 +15,7 @@ from wolfscale.common import logs
 from wolfscale.common.ids import NODE_NUMBERS
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused
+from wolfscale.node.peers.old_members import TOO_OLD
 from wolfscale.raft.errors import NotLeader
 from wolfscale.raft.types import Index, Member, Membership, NodeId, Suffrage
 
@@ -48,10 +49,7 @@ class Standing(Enum):
     REMOVED = "removed"
     """The requester was a member, but has been removed."""
     ALIVE = "alive"
-    """The responding node belongs to a running cluster and does not know the requester.
-
-    Nodes of earlier versions give this response to every status query, even a member's.
-    """
+    """The responding node belongs to a running cluster and does not know the requester, or refuses it."""
 
 
 class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,7 +77,7 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
     known_at: str = ""
     """The responding node knows the requesting member under this address."""
     process: str = ""
-    """This token distinguishes two processes with one identity; earlier versions omit it and `known_at`."""
+    """This token distinguishes two processes with one identity."""
     takeover_term: int = 0
     """The responding node's log has its latest takeover in this term; 0 if it has none."""
 
@@ -105,6 +103,8 @@ class Admission:
         id: this node's id.
         name: this node's name.
         connected: a function that returns whether a member's process is connected to this node.
+        is_too_old: a function that returns whether a node has just shown a release that is too old. A
+            request does not show it, so such a node becomes a learner first, which gets no entries.
     """
 
     def __init__(
@@ -114,11 +114,13 @@ class Admission:
         id: NodeId,
         name: str,
         connected: Callable[[NodeId], bool],
+        is_too_old: Callable[[str], bool],
     ) -> None:
         self._driver = driver
         self._id = id
         self._name = name
         self._connected = connected
+        self._is_too_old = is_too_old
         self._changing = trio.Lock()
         self.bootstrapping = False
         """This flag is set while the node bootstraps, and warns other nodes that try to bootstrap."""
@@ -217,6 +219,8 @@ class Admission:
                 return self._response(Standing.MEMBER, known_at=asker.address)
             # Only the leader knows for sure; a follower may lack the entry that admitted the requester.
             return self._unknown(request) if raft.is_leader else self._response(Standing.ALIVE)
+        if self._is_too_old(request.id):
+            return self._response(Standing.ALIVE, TOO_OLD)
         if not raft.is_leader:
             return self._response(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
         try:

@@ -168,7 +168,7 @@ class MembershipKeeper:
             if (
                 isinstance(response, JoinResponse)
                 and response.id == self.identity.id
-                and response.process not in ("", self._admission.process)
+                and response.process != self._admission.process
             ):
                 raise JoinRefused(
                     f"{self.identity.name} is already running at {address}, so this data directory or that "

@@ -137,9 +137,9 @@ class BackendConnection:
         return self._heads.committed_sequence if self._heads is not None else 0
 
     @property
-    def redefined_sequence(self) -> int | None:
-        """Return `Progress.redefined` as the leader last sent it; None if it sends none."""
-        return self._heads.redefined_sequence if self._heads is not None else None
+    def redefined_sequence(self) -> int:
+        """Return `Progress.redefined` as the leader last sent it, or 0."""
+        return self._heads.redefined_sequence if self._heads is not None else 0
 
     @property
     def definitions_version(self) -> int:

@@ -7,8 +7,7 @@ term that the request names. So after a refusal the statement has reached no ser
 login, settings and statement step by step, which is the only way that reports errors.
 
 A statement behind a pending login is in flight, and its outcome may stay unknown if the leader stops
-responding. `links.leader_links.MAX_PIPELINED` limits their number. A leader of an older release only relays
-bytes; the proxy then runs `login.log_in` across the link.
+responding. `links.leader_links.MAX_PIPELINED` limits their number.
 
 The request and the response are one packet each, in MessagePack. Nodes of different releases exchange them:
 fields keep their names, and new fields need defaults.

@@ -1,9 +1,9 @@
 """The leader relays the bytes of a follower's client session between a peer stream and MariaDB's socket.
 
 A follower's proxy opens a channel on which it asks this node to log in (`remote_login`), or a channel whose
-header is the PROXY protocol header that MariaDB must read first. An older proxy opens a stream of kind
-`confirmed-session` or `session`. This module parses none of MariaDB's packets. A session that ends on either
-side ends on both. A peer's half-close is passed on to MariaDB, which closes after its response.
+header is the PROXY protocol header that MariaDB must read first. A command opens a stream of kind `session`.
+This module parses none of MariaDB's packets. A session that ends on either side ends on both. A peer's
+half-close is passed on to MariaDB, which closes after its response.
 """
 
 import contextlib

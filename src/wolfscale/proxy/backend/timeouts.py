@@ -21,8 +21,8 @@ class Timeouts(msgspec.Struct, frozen=True):
         transaction: idle_transaction_timeout.
         reading: idle_readonly_transaction_timeout.
         writing: idle_write_transaction_timeout.
-        net_read: net_read_timeout; 0 on a connection whose leader is of a release that does not report it.
-        net_write: net_write_timeout; 0 on such a connection too.
+        net_read: net_read_timeout; 0 until the server has reported it.
+        net_write: net_write_timeout; 0 until then too.
     """
 
     session: int = WAIT_TIMEOUT

@@ -3,8 +3,7 @@
 So a response need not wait until this node learns from the log that a majority holds its transaction. The
 leader puts a header before everything that its MariaDB sends. Bytes towards the leader are unchanged.
 
-A header without data tells each new value of `Progress.redefined`. An older proxy takes it for a commit
-position, which the next header replaces before any data has arrived. For a proxy that asks at its login,
+A header without data tells each new value of `Progress.redefined`. For a proxy that asks at its login,
 another one with the highest bit set tells each new `Progress.definitions_version`. `WITHHELD` is the last
 header of a stream whose last command MariaDB has not got.
 """
@@ -60,7 +59,7 @@ class Heads:
 
     Attributes:
         committed_sequence: the GTID sequence in the newest header.
-        redefined_sequence: the newest value of `Progress.redefined`; None if the leader tells none.
+        redefined_sequence: the newest value of `Progress.redefined`.
         definitions_version: the newest version of the definitions; 0 if the leader tells none.
         is_withheld: the leader has ended the stream, and MariaDB has not got the last bytes that were sent.
     """
@@ -72,8 +71,7 @@ class Heads:
 
     def __init__(self) -> None:
         self.is_withheld = False
-        self.committed_sequence = self.definitions_version = 0
-        self.redefined_sequence: int | None = None
+        self.committed_sequence = self.definitions_version = self.redefined_sequence = 0
         self._beginning = b""
         """These bytes are the beginning of a header that is still incomplete."""
         self._left = 0

@@ -33,16 +33,15 @@ class News(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         changed: the slots that are new, each with its GTID sequence.
         forgotten: a GTID sequence up to which that list may be incomplete.
-        visible: the applied position, which proxies before 0.6.0 take as what the leader's MariaDB shows.
-        is_shown: whether the leader's MariaDB shows all that the replica does; false before 0.6.0.
     """
 
     examined: int
     barrier: int
-    visible: int
     changed: list[tuple[int, int]]
     forgotten: int
-    is_shown: bool = False
+    # 0.7.0: its proxies use no record without these two fields, but do not read the first.
+    visible: int = 0
+    is_shown: bool = True
 
 
 class Sources(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +88,7 @@ class NodeCalls:
     async def members(self) -> list[dict[str, str]]:
         """Return one row for each member of the cluster, as strings by column name."""
 
+    # 0.7.0: its imports ask this.
     @call("releases")
     async def releases(self) -> dict[str, str]:
         """Return each member's version of WolfScale by name; it is empty if the member was never heard."""
@@ -220,6 +220,7 @@ class NodeCalls:
             The groups in log order, or None if the log cannot show which are the connection's.
         """
 
+    # 0.7.0: its proxies send this if `thread_id` is 0.
     @call("groups_written_by_unknown", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
     async def groups_written_by_unknown(
         self,

@@ -23,7 +23,7 @@ class ReplicaSafety(msgspec.Struct, frozen=True, kw_only=True):
     """This response says for each of some names whether it is replica-safe; None if the node cannot tell now.
 
     It holds while `Progress.rebound` is no more than `rebound`. For each replica-safe name, `slots` has those
-    of the tables that it reaches, or None if they are not known; an older node sends none.
+    of the tables that it reaches, or None if they are not known.
     """
 
     rebound: int

@@ -36,7 +36,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             `Views.progress` is shared with the node.
         applied_sequence: the newest GTID sequence that this node's MariaDB has applied; 0 if `Views.progress`
             is shared with the node.
-        rebound: `Progress.rebound` for a standalone proxy; None if the node's release does not keep it.
+        rebound: `Progress.rebound` for a standalone proxy; None if `Views.progress` is shared with the node.
         database_ready: this node's MariaDB accepts connections, and may be given any statement.
         shown_before: this node's MariaDB may have shown this GTID sequence before it last ceased to serve. A
             crash or a clone can set it back.
@@ -55,8 +55,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         crowded: the chosen node has so many more sessions than another that the next session to read should
             choose again.
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
-        election_seconds: the node's election timeout; the default if an older node does not report it.
-        knows_leases: all members know read leases. A standalone proxy of 0.7.0 needs its name in messages.
+        election_seconds: the node's election timeout.
         checks_reads: the node checks its lease for a standalone proxy's reads; false in 0.7.0.
         closed: the databases that an import closes to clients' writes.
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
@@ -97,7 +96,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     crowded: bool = False
     cut_off: bool = False
     election_seconds: float = 2.0
-    knows_leases: bool = msgspec.field(default=False, name="confirms_reads")
+    # 0.7.0: without this field, its standalone proxies serve reads that no leader has confirmed.
+    confirms_reads: bool = True
     checks_reads: bool = False
     closed: tuple[str, ...] = ()
     locks_first: bool = False
@@ -108,7 +108,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def write_locks(self) -> LockedSlots:
-        """Return the write locks that a standalone proxy is told of, by a node of any release."""
+        """Return the write locks that a standalone proxy is told of."""
         return self.locked_slots or LockedSlots.unknown(self.term, self.locked_until)
 
     @property

@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.cluster.fallback import seconds_to_wait, wait_unless_leader_is_sooner
 from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS, SessionLimits
-from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
+from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.errors import ControlLost, NoLeader, NoReplica, ProxyError
 from wolfscale.proxy.execution.steps import Await, Confirm, Steps, Until
 from wolfscale.proxy.execution.waits import Waits
@@ -95,7 +95,7 @@ class Freshness:
 
     def confirm_at_once(self, read: Statement, unconfirmed: Route) -> Steps[Route]:
         """Confirm a read for the relay and return its route, which is `unconfirmed` if it needs the task."""
-        if (lease := self._lease) is None:
+        if (lease := self._backends.views.lease) is None:
             return unconfirmed
         try:
             yield Confirm(lease, self._backends.views.current.term)
@@ -129,7 +129,7 @@ class Freshness:
 
     def _seconds_to_wait(self, required: int) -> float:
         writer = self._connections.writer
-        redefined = (writer.redefined_sequence or 0) if writer is not None else 0
+        redefined = writer.redefined_sequence if writer is not None else 0
         return seconds_to_wait(self._backends.views, self._limits.replica_seconds, required, redefined)
 
     def _known_position(self, read: Statement, wait: Wait) -> int | None:
@@ -207,12 +207,6 @@ class Freshness:
         views, schema = self._backends.views, self._journal.schema
         return route(read, self._facts, self._consistency, views, self._limits, schema, is_confirmed)
 
-    @property
-    def _lease(self) -> ReadLease | None:
-        """Return the node's lease if its requests can confirm a read, or else None."""
-        views = self._backends.views
-        return views.lease if views.current.knows_leases else None
-
     async def _confirmed(self, read: Statement) -> Route | None:
         """Return a read's route once it needs no more confirmation; None if this node's log is behind."""
         with self._confirming(Unconfirmed()):
@@ -237,7 +231,7 @@ class Freshness:
 
     async def _ask(self) -> Confirmation:
         """Ask the leader once what is committed."""
-        if (lease := self._lease) is not None:
+        if (lease := self._backends.views.lease) is not None:
             return await lease.confirm(self._backends.views.current.term, is_patient=True)
         return Confirmation.RECEIVED if await self._ask_position() else Confirmation.NONE
 

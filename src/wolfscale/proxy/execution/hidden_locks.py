@@ -41,7 +41,7 @@ class HiddenLocks:
             return
         with self._write_locks.locking() as holder:
             try:
-                await self._connections.backends.node.write_locks(
+                await self._connections.backends.node.report_write_locks(
                     term=writer.term,
                     holder=holder,
                     holds=True,

@@ -124,7 +124,7 @@ class Programs:
 
     def _as_of(self, writer: BackendConnection | None) -> tuple[int, int]:
         views = self._backends.views
-        return views.current.term, max((writer and writer.redefined_sequence) or 0, views.progress.redefined)
+        return views.current.term, max(writer.redefined_sequence if writer else 0, views.progress.redefined)
 
     async def _learn(self, names: Iterable[Name], writer: BackendConnection | None) -> Definitions:
         views, names, failure = self._backends.views, set(names), "no response"

@@ -192,7 +192,7 @@ class ZoneChecks:
         return decode_sql(sql, self._settings.character_set)
 
     def _redefined(self, writer: BackendConnection) -> int:
-        return max(writer.redefined_sequence or 0, self._backends.views.progress.redefined)
+        return max(writer.redefined_sequence, self._backends.views.progress.redefined)
 
 
 def _shows_tables(head: Sequence[Token]) -> bool:

@@ -53,6 +53,6 @@ async def _may_be_redefined(table: TableName, connections: Connections, since: i
     """Return whether DDL after a GTID sequence may have named a table that the leader has just shown."""
     writer, backends = connections.writer, connections.backends
     assert writer is not None
-    if max(writer.redefined_sequence or 0, backends.views.progress.redefined) <= since:
+    if max(writer.redefined_sequence, backends.views.progress.redefined) <= since:
         return False
     return await backends.node.is_overtaken(term=writer.term, tables=[table], after=since)

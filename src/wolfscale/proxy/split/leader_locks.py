@@ -66,7 +66,7 @@ def take_deferred_locks(split: LocalPart, backends: Backends) -> Steps[None]:
         if not writer.closed and writer.term == views.current.term:
             yield Run(writer, (lock_query(tables, _PATIENTLY),))
             # DDL holds its locks until it is committed, so the response shows any that came first.
-            if (writer.redefined_sequence or 0) > split.deferred_since:
+            if writer.redefined_sequence > split.deferred_since:
                 yield Await(ask)
             else:
                 is_overtaken = False

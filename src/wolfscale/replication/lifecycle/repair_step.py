@@ -61,13 +61,13 @@ class RepairOutcome(msgspec.Struct, frozen=True, kw_only=True):
         fetched_rows: the number of rows taken from the leader.
         saved_in: the file with the rows that were replaced; empty if there were none.
         error: the reason why the repair was given up; empty if it was not.
-        rebuilds_indexes: whether the member rebuilds wrong indexes; up to 0.5.0 it did not.
     """
 
     running: bool = False
     fetched_rows: int = 0
     saved_in: str = ""
     error: str = ""
+    # 0.7.0: its nodes pass this on as `RepairReport.rebuilds_indexes`.
     rebuilds_indexes: bool = True
 
 

@@ -56,7 +56,7 @@ class LastResorts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def merged(reports: Iterable[LastResorts | None]) -> LastResorts:
-    """Return all that several members know; a witness and an old release report None."""
+    """Return all that several members know; a witness reports None."""
     known = list(filter(None, reports))
     every = (choice for each in known for choice in each.choices)
     by_id = {each.id: each for each in sorted(every, key=_size)}

@@ -98,6 +98,8 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         worker_loads: the load of each proxy worker.
         failed_tasks: the side tasks that have failed lately.
         deadly_statements: its clients' statements that were lately in flight on two servers that were lost.
+        old_members: the names of the members that it refuses, because their releases are too old.
+        old_proxies: the hosts of the standalone proxies and commands up to 0.7.0 that are connected to it.
     """
 
     version: str = ""
@@ -120,6 +122,8 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     worker_loads: tuple[Load, ...] = ()
     failed_tasks: tuple[FailedTask, ...] = ()
     deadly_statements: tuple[DeadlyStatement, ...] = ()
+    old_members: tuple[str, ...] = ()
+    old_proxies: tuple[str, ...] = ()
 
     def clock_offset(self, own_clock: float) -> float:
         """Return the seconds by which the member's clock is ahead, or 0 when it is unknown.
@@ -326,7 +330,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
         return next((verdict for verdict in self.differing if verdict.name == name), None)
 
     def rank(self) -> tuple[tuple[int, int], bool]:
-        """Return a key that is greatest for the valid findings; an old release passes on only a part."""
+        """Return a key that is greatest for the valid findings; an old release has stored only a part."""
         return self.version, bool(self.followed or self.cleared or self.clones)
 
 
@@ -347,16 +351,16 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
         committed_sequence: the GTID sequence number of the newest group that the member knows to be
             committed.
         lag_seconds: the time since the oldest unapplied group was committed; 0 if all are applied; None if
-            the server is not a replica, or an old version does not report it.
+            the server is not a replica.
         catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
             same cases as `lag_seconds`.
-        apply_rates: the rates on which that estimate rests; None if an old version does not report them.
+        apply_rates: the rates on which that estimate rests; None for a witness.
         settled_index: the log index up to which the server's data survives a power cut.
         repair_applies_ddl: whether a repair is applying non-transactional groups, to reach the leader.
         doubt: the grade of data that needs a clone, in case no member has better data.
         salvage: the `Salvage` grade of that data, in case every member's data is hopeless.
         lineage: the latest term in which data that this member descends from was chosen as a last resort; 0
-            if there was no such choice; None if an old version does not report it.
+            if there was no such choice; None for a witness.
         clone: the progress of a running clone.
         server_version: MariaDB's version; empty when unknown.
         needs_version: the MariaDB version that the member needs to continue, because a newer server wrote the
@@ -366,27 +370,24 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
         wants_vote: whether the member should become a voter once its data is complete.
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
             session does.
-        schema_changes: the running schema changes, oldest first; None if an old version does not report them.
-        verification: the findings of the comparisons; None for a witness, and for an old version, which
-            cannot be compared.
+        schema_changes: the running schema changes, oldest first; None for a witness.
+        verification: the findings of the comparisons; None for a witness.
         concerns: what the member has seen against its own data.
         soundness: the grade of the member's data, from its concerns and the verdicts.
         heir: the id of a member that is not sound, and that a switchover has named to lead nevertheless.
         two_phase_alter: whether the member can and may run an ALTER beside the leader.
         doubtful_events: the events that the primary keeps disabled, since they may have run; None for a
-            witness, and for an old version, which runs events whatever `event_scheduler` the cluster has.
+            witness, and for release 0.7.0, which runs events whatever `event_scheduler` the cluster has.
         open_alters: the GTID sequence numbers of the START ALTER of each long ALTER that the primary runs.
-        leader: the id of the leader; empty when the member knows none; None if an old version does not report
-            it.
+        leader: the id of the leader; empty when the member knows none; None when unknown.
         host: the facts about the member's machine.
         slowness: the delays of the member's machine, and whether they make it slow.
-        hears: whether the member receives each other member's notices, by id; empty for an old version.
+        hears: whether the member receives each other member's notices, by id.
         backups: the member's part in the automatic backups.
         accepts_compressed: whether the member reads compressed fragments, and wants its log compressed.
         locks_first: whether the member's transactions have no deferred metadata locks, and defer none.
-        is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
-            and for a release that announces commits before its primary shows them.
-        last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
+        is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness.
+        last_resorts: what the member knows of last resorts; None for a witness.
         settings_digest: the digest of the member's settings, for `SettingsWatch`; empty when unknown.
     """
 
@@ -424,6 +425,7 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
     backups: BackupNotice = BackupNotice()
     accepts_compressed: bool = False
     locks_first: bool = False
+    # 0.7.0: it applies nothing that a leader with None here has yet to confirm.
     is_awaited: bool | None = None
     last_resorts: LastResorts | None = None
     settings_digest: str = ""

@@ -21,7 +21,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
         locked_slots: the tables that this work may change; None for any table.
-        is_full: whether the member's machine has no room for further reads; False for an old version.
+        is_full: whether the member's machine has no room for further reads.
         hardening: the server's security variables that are in effect; None when unknown.
     """
 

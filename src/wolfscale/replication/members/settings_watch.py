@@ -28,7 +28,7 @@ Announced = Mapping[str, tuple[str, str]]
 
 
 class SettingsWatch:
-    """The watch compares this member's settings with those of its peers; an older release announces none.
+    """The watch compares this member's settings with those of its peers.
 
     Args:
         name: this member's name.

@@ -53,7 +53,7 @@ class SlownessNotice(msgspec.Struct, frozen=True, kw_only=True):
     """A member reports its measurements, and what it concludes. Later releases may know other resources.
 
     Attributes:
-        measured: the usual measurement of each `Resource`; empty after a start, and for an old version.
+        measured: the usual measurement of each `Resource`; empty after a start.
         cause: the resource that makes the member slow; empty if it is not slow.
         gave_up_for: the resource because of which the member has lately given up the leadership, or empty.
     """

@@ -79,7 +79,7 @@ class ReplicaHold:
         if gtid := await self._unfinished():
             raise CloneFailed(
                 f"the replica got the non-transactional group {gtid} as the copy ended, so the copy has "
-                "no exact position: restart the node if it still runs an older WolfScale, and try again"
+                "no exact position: try again"
             )
         if before_unsafe_ddl((await self._read_record()).concerns) < await self._threads.applied_sequence():
             raise CloneFailed(

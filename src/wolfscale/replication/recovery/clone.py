@@ -146,7 +146,7 @@ async def _receive_archive(inbox: Inbox, unpack: Path, target: Path, state: Clon
             except trio.BrokenResourceError as error:
                 raise cannot_unpack(target) from error
             state.received_bytes += len(body)
-            # The data and the log grow meanwhile, and an older donor gives no estimate.
+            # The data and the log grow meanwhile.
             if state.received_bytes > checked_bytes + RESERVE_BYTES // 4:
                 checked_bytes = state.received_bytes
                 await trio.to_thread.run_sync(require_room, target.parent)

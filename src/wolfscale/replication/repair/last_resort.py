@@ -39,7 +39,7 @@ class DataRank(NamedTuple):
 
     Attributes:
         doubt: the grade of what is wrong with the data.
-        salvage: the further grade of hopeless data; unknown for a member of an old version.
+        salvage: the further grade of hopeless data.
         sequence: the highest GTID sequence number that the data may have reached.
     """
 

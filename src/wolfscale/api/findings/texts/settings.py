@@ -1,7 +1,7 @@
 """These alerts concern the members' settings and versions."""
 
 from wolfscale.api.dashboard_models import Severity
-from wolfscale.api.findings.texts.alert import Alert, info, warning
+from wolfscale.api.findings.texts.alert import Alert, error, info, warning
 
 _DEPENDS = "the cluster's behaviour depends on which member leads or serves a client"
 
@@ -59,6 +59,16 @@ class Settings(Alert):
     RELEASES_DIFFER = warning(
         "the members run different versions of WolfScale: {versions}",
         "upgrade the remaining nodes one at a time, and the leader last",
+    )
+    RELEASE_TOO_OLD = error(
+        "members that run a WolfScale older than 0.7.0 are refused: {nodes}",
+        "upgrade them to 0.7.0 first. Or stop all nodes, upgrade each to this release, and start them",
+        note="Until then they have no vote and get no data. See [Upgrades](operations.md#upgrades).",
+    )
+    PROXIES_OLD = warning(
+        "standalone proxies or commands of WolfScale 0.7.0 or older are connected from {hosts}",
+        "upgrade them when all nodes are upgraded. Upgrade one that is older than 0.7.0 at once: it cannot "
+        "run beside this release, and a node cannot tell it from 0.7.0",
     )
     SERVERS_DIFFER = warning(
         "the members run different versions of MariaDB: {versions}",

@@ -97,8 +97,6 @@ class TableWatch:
         return News(
             examined=published.examined,
             barrier=published.barrier,
-            visible=self._views.progress.applied_sequence,
-            is_shown=True,
             changed=list(changed.items()),
             forgotten=oldest if oldest > after else 0,
         )

@@ -17,7 +17,7 @@ _UNKNOWN = "unknown"
 
 
 def session_row(session: Mapping[str, str], leader: str) -> list[str]:
-    """Return a session's value for each column, also if a proxy of an older release has described it.
+    """Return a session's value for each column.
 
     Args:
         session: the result of `Session.described`, with the id of its node under "Node".
