@@ -11,9 +11,6 @@ import trio
 import trio.testing
 
 from tests.node.node_cluster import TIMEOUT, cluster
-from wolfscale.api.switching import ClusterChangeFailed
-from wolfscale.cluster.leadership.leader_change import ask_leader
-from wolfscale.cluster.leadership.removal import Call
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
@@ -130,22 +127,6 @@ async def test_errors_of_a_handler_reach_the_caller(tmp_path: Path) -> None:
             await one.node.call(None, "refuse")
         with pytest.raises(RpcFailed, match="No space left"):
             await one.node.call(None, "write")
-
-
-async def test_change_that_the_leaders_version_does_not_know_says_so(tmp_path: Path) -> None:
-    async with cluster(tmp_path) as nodes:
-        await nodes.start("node-1", bootstrap=True, prepare=prepare)
-        two = await nodes.start("node-2", prepare=prepare)
-        with pytest.raises(ClusterChangeFailed, match="the leader runs an older WolfScale") as caught:
-            await ask_leader(
-                two.node,
-                "nothing",
-                Call(member="node-1"),
-                timeout=30,
-                failure=ClusterChangeFailed,
-                uncertain="unknown",
-            )
-        assert (caught.value.word, caught.value.status) == ("leader_failed", 503)
 
 
 async def test_call_without_a_response_is_uncertain_and_others_go_on(tmp_path: Path) -> None:

@@ -184,6 +184,8 @@ class MemberParts:
             parts.lifecycle.wait_for_replays = replays.wait_for_replays
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
+            settings = GlobalSettingCalls(node, parts.lifecycle)
+            sessions = SessionCalls(node, parts.lifecycle, parts.database.sessions, callers)
             lost = LostStatements(parts.lifecycle, parts.database)
             if memory is not None:
                 tables = TableWatch(
@@ -203,8 +205,8 @@ class MemberParts:
                     zones=self.zones,
                     errors=errors,
                     deadly=announcement.deadly_statements,
-                    settings=GlobalSettingCalls(node, parts.lifecycle),
-                    sessions=SessionCalls(node, parts.lifecycle, parts.database.sessions, callers),
+                    settings=settings,
+                    sessions=sessions,
                     lost=lost,
                     statements=self._statements,
                     tables=tables,

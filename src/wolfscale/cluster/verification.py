@@ -1,6 +1,7 @@
 """Any node passes a request for a comparison to the leader, and one for a repair to the member it names."""
 
 from contextlib import suppress
+from typing import Any
 
 import msgspec
 
@@ -13,17 +14,16 @@ from wolfscale.api.verification import (
     VerifyReport,
     VerifyRequest,
 )
-from wolfscale.cluster.leadership.leader_change import ask_leader, named_member
+from wolfscale.cluster.leadership.leader_change import asking_leader, named_member
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
+from wolfscale.node.peers.leader_calls import AtTermEnd
 from wolfscale.replication.comparison.judge import overrule
 from wolfscale.replication.errors import DatabaseUnavailable, ReplicationError
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
-VERIFY = "data.verify"
-OVERRULE = "data.overrule"
-ACCEPT = "data.accept"
 CALL_SECONDS = 15.0
 
 
@@ -43,22 +43,15 @@ class _Repair(msgspec.Struct, frozen=True, tag="repair"):
     tables: tuple[TableName, ...] = ()
 
 
-class _Accept(msgspec.Struct, frozen=True):
-    ids: list[str]
-
-
-class Verifications:
-    """This class is both client and server of the RPC, and must be created before the node runs.
+class Verifications(RpcService):
+    """This class is both client and server of the RPCs.
 
     The response is a report, or a string that says why the call was refused. See `DataVerifier`.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
-        node.handle_rpc(VERIFY, self._on_call)
-        node.handle_rpc(OVERRULE, self._on_overrule)
-        node.handle_rpc(ACCEPT, self._on_accept)
 
     async def start(self, request: VerifyRequest) -> VerifyReport:
         """Have the leader begin a comparison."""
@@ -80,26 +73,13 @@ class Verifications:
 
     async def accept(self, request: AcceptRequest) -> AcceptReport:
         """Have the leader clear the errors about what last resorts have skipped."""
-        response = await ask_leader(
-            self._node,
-            ACCEPT,
-            _Accept(request.ids),
-            timeout=CALL_SECONDS,
-            failure=VerifyFailed,
-            uncertain="the leader did not respond: try again",
-        )
-        return _decoded(AcceptReport, response)
+        async with asking_leader(self._node, VerifyFailed, "the leader did not respond: try again"):
+            return _decoded(AcceptReport, await self._accept(ids=request.ids))
 
     async def _ask_leader(self, call: _Start | _Ask) -> VerifyReport:
-        response = await ask_leader(
-            self._node,
-            VERIFY,
-            call,
-            timeout=CALL_SECONDS,
-            failure=VerifyFailed,
-            uncertain="the leader did not respond: start the comparison again",
-        )
-        return _decoded(VerifyReport, response)
+        uncertain = "the leader did not respond: start the comparison again"
+        async with asking_leader(self._node, VerifyFailed, uncertain):
+            return _decoded(VerifyReport, await self._verify(call))
 
     async def _ask_member(self, name: str, call: _Repair) -> RepairReport:
         member = named_member(self._node, name, VerifyFailed)
@@ -107,36 +87,33 @@ class Verifications:
             # The node at its address may belong to another cluster by now.
             raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: it is not connected")
         try:
-            response = await self._node.call(
-                member.address, VERIFY, msgspec.msgpack.encode(call), timeout=CALL_SECONDS
-            )
+            response = await self._verify.at(member.address, call)
         except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
             raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: {error}") from error
         return _decoded(RepairReport, response)
 
-    async def _on_call(self, payload: bytes) -> bytes:
+    @rpc("data.verify", CALL_SECONDS, AtTermEnd.WAIT)
+    async def _verify(self, call: _Start | _Ask | _Repair, /) -> Any:
         try:
-            response = await self._respond(msgspec.msgpack.decode(payload, type=_Start | _Ask | _Repair))
+            return await self._respond(call)
         except ReplicationError as error:
-            return msgspec.msgpack.encode(f"{self._node.name}: {error}")
-        return msgspec.msgpack.encode(response)
+            return f"{self._node.name}: {error}"
 
-    async def _on_overrule(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=_Repair)
+    @rpc("data.overrule", CALL_SECONDS / 3)
+    async def _overrule(self, call: _Repair, /) -> None:
         if self._lifecycle is not None and call.source == self._node.name:
             overrule(self._lifecycle.findings, call.source, call.tables)
-        return b""
 
-    async def _on_accept(self, payload: bytes) -> bytes:
-        lifecycle, call = self._lifecycle, msgspec.msgpack.decode(payload, type=_Accept)
-        if lifecycle is None:
-            return msgspec.msgpack.encode("the leader is a witness at the moment: try again")
+    @rpc("data.accept", CALL_SECONDS, AtTermEnd.WAIT)
+    async def _accept(self, *, ids: list[str]) -> Any:
+        if (lifecycle := self._lifecycle) is None:
+            return "the leader is a witness at the moment: try again"
         try:
-            ended = await lifecycle.concerns.last_resorts.accept(call.ids)
+            ended = await lifecycle.concerns.last_resorts.accept(ids)
         except OSError as error:
-            return msgspec.msgpack.encode(f"{self._node.name} cannot record it, so check its disk: {error}")
+            return f"{self._node.name} cannot record it, so check its disk: {error}"
         lifecycle.notify_peers()
-        return msgspec.msgpack.encode({"accepted": [each.id for each in ended]})
+        return {"accepted": [each.id for each in ended]}
 
     async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
         lifecycle = self._lifecycle
@@ -151,15 +128,11 @@ class Verifications:
                 if call.tables:
                     await lifecycle.repair.request(call.tables, call.source)
                     with suppress(RpcUnavailable, RpcUncertain, RpcFailed):
-                        payload = msgspec.msgpack.encode(call)
-                        await self._node.call(None, OVERRULE, payload, timeout=CALL_SECONDS / 3)
+                        await self._overrule(call)
                 return lifecycle.repair.outcome
 
 
-def _decoded[Report: (VerifyReport, RepairReport, AcceptReport)](
-    model: type[Report], response: bytes
-) -> Report:
-    value = msgspec.msgpack.decode(response)
+def _decoded[Report: (VerifyReport, RepairReport, AcceptReport)](model: type[Report], value: Any) -> Report:
     if isinstance(value, str):
         raise VerifyFailed("refused", 409, value)
     return model.model_validate(value)

@@ -16,7 +16,7 @@ import msgspec
 
 from wolfscale.cli.remove import TIMEOUT_SECONDS
 from wolfscale.cluster.client.peer_client import with_peer_client
-from wolfscale.cluster.leadership.removal import REQUEST_REMOVAL, Call, Outcome
+from wolfscale.cluster.leadership.removal import REQUEST_REMOVAL, Outcome
 from wolfscale.config import parse
 from wolfscale.container.variables import document
 from wolfscale.errors import WolfScaleError
@@ -56,7 +56,7 @@ async def _remove_all(peers: Sequence[str], names: Sequence[str], rpc: RpcClient
 
 async def _remove(peers: Sequence[str], name: str, rpc: RpcClient) -> Outcome:
     """Ask one peer after the other for a removal, which is safe to repeat, until one reaches the leader."""
-    request = msgspec.msgpack.encode(Call(member=name))
+    request = msgspec.msgpack.encode({"member": name})
     reasons = []
     for peer in peers:
         try:

@@ -24,7 +24,7 @@ class _Node:
     def handle_rpc(self, name: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
         self._handlers[name] = handler
 
-    async def call(self, _to: None, name: str, payload: bytes, *, timeout: float) -> bytes:
+    async def call(self, _to: None, name: str, payload: bytes, *, timeout: float, **_) -> bytes:
         with trio.fail_after(timeout):
             return await self._handlers[name](payload)
 

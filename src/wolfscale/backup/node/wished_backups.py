@@ -2,7 +2,7 @@
 
 import secrets
 from collections.abc import Callable, Mapping
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -10,28 +10,21 @@ from wolfscale.api.backups import TRANSIENT, BackupFailed, BackupReport
 from wolfscale.backup.uploader.orders import Wish
 from wolfscale.cluster.announcement import Announcement
 from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.backups import BackupOutcome
 
-RPC: Final = "backup.wish"
 CALL_SECONDS: Final = 15.0
 MAX_WISHES: Final = 100
 """A node holds at most so many requests that wait, and as many outcomes."""
 _OBSTACLE: Final = "its data is not known to be sound, it is the donor of a clone, or it hears no leader"
 
 
-class _Call(msgspec.Struct, frozen=True, kw_only=True):
-    """This call asks about the backup with an id; without one, it asks for a new backup."""
-
-    id: str = ""
-    is_full: bool = False
-
-
-class WishedBackups:
-    """This class is both client and server of the RPC, and must be created before the node runs.
+class WishedBackups(RpcService):
+    """This class is both client and server of the RPC.
 
     The response is a report, or a string that says why to ask for the backup again. See `BackupTaker`.
 
@@ -49,14 +42,13 @@ class WishedBackups:
         lifecycle: Lifecycle | None,
         may_back_up: Callable[[], bool],
     ) -> None:
-        self._node = node
+        super().__init__(node)
         self._cluster = NodeCluster(node)
         self._announcement = announcement
         self._lifecycle = lifecycle
         self._may_back_up = may_back_up
         self._waiting: dict[str, Wish] = {}
         self._outcomes: dict[str, BackupOutcome] = {}
-        node.handle_rpc(RPC, self._on_call)
 
     @property
     def waiting(self) -> tuple[Wish, ...]:
@@ -78,13 +70,13 @@ class WishedBackups:
 
     async def start(self, *, is_full: bool) -> BackupReport:
         """Have the uploader take a backup."""
-        return await self._ask(_Call(is_full=is_full))
+        return await self._ask(is_full=is_full)
 
     async def report(self, job: str) -> BackupReport:
         """Return the report of the backup with this id."""
-        return await self._ask(_Call(id=job))
+        return await self._ask(job)
 
-    async def _ask(self, call: _Call) -> BackupReport:
+    async def _ask(self, job: str = "", *, is_full: bool = False) -> BackupReport:
         live = [self._cluster.own, *self._cluster.peers()]
         if not any(each.notice.backups.target for each in live):
             message = "no member that is up takes automatic backups: set target in [backup] on all members"
@@ -92,21 +84,21 @@ class WishedBackups:
         if (uploader := next((each for each in live if each.notice.backups.keeps), None)) is None:
             raise BackupFailed(TRANSIENT, 503, "no member is the uploader at the moment")
         try:
-            payload = msgspec.msgpack.encode(call)
-            response = await self._node.call(uploader.address, RPC, payload, timeout=CALL_SECONDS)
+            value = await self._wish.at(uploader.address, job, is_full=is_full)
         except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
             if isinstance(error, RpcFailed) and error.kind == UNKNOWN_CALL:
                 message = f"the uploader, {uploader.name}, runs an older WolfScale: upgrade it first"
                 raise BackupFailed("refused", 409, message) from error
             raise BackupFailed(TRANSIENT, 503, f"{uploader.name} cannot be reached: {error}") from error
-        if isinstance(value := msgspec.msgpack.decode(response), str):
+        if isinstance(value, str):
             raise BackupFailed(TRANSIENT, 503, f"{uploader.name} {value}")
         return BackupReport.model_validate(value)
 
-    async def _on_call(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=_Call)
-        response = self._report(call.id) if call.id else await self._begin(is_full=call.is_full)
-        return msgspec.msgpack.encode(response if isinstance(response, str) else response.model_dump())
+    @rpc("backup.wish", CALL_SECONDS)
+    async def _wish(self, job: str, *, is_full: bool) -> Any:
+        """Report on the backup with an id; without one, ask for a new backup."""
+        response = self._report(job) if job else await self._begin(is_full=is_full)
+        return response if isinstance(response, str) else response.model_dump()
 
     async def _begin(self, *, is_full: bool) -> BackupReport | str:
         if not await self._cluster.has_whole_log():

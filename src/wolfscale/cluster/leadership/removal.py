@@ -4,18 +4,18 @@ import msgspec
 
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import SwitchOverFailed
-from wolfscale.cluster.leadership.leader_change import ask_leader, missing_for_majority, named_member
+from wolfscale.cluster.leadership.leader_change import asking_leader, missing_for_majority, named_member
 from wolfscale.cluster.leadership.switch_over import SwitchOvers
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
+from wolfscale.node.peers.leader_calls import AtTermEnd
 from wolfscale.raft.types import Member
 
 log = logs.logger("wolfscale.app.removal")
 
-REMOVE_MEMBER = "member.remove"
 REQUEST_REMOVAL = "member.request_removal"
-"""Any node accepts this RPC from a program that is not a node, and treats it like the HTTP request."""
 LEADER_SECONDS = 45.0
 """The removal RPC times out after this long, which is more than a membership change may take."""
 _LEADS = "leads"
@@ -23,12 +23,6 @@ _LEADS = "leads"
 
 class RemovedFromCluster(WolfScaleError):
     """This node has stopped because it is no longer a member of the cluster."""
-
-
-class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader's node to remove a member."""
-
-    member: str
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,10 +36,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     message: str = ""
 
 
-class Removals:
+class Removals(RpcService):
     """This class is both client and server of the RPC that removes a member.
-
-    It registers the RPC handler, so it must be created before the node runs.
 
     Args:
         node: the Raft node, which calls the leader's node.
@@ -53,10 +45,8 @@ class Removals:
     """
 
     def __init__(self, node: Node, switch_overs: SwitchOvers) -> None:
-        self._node = node
+        super().__init__(node)
         self._switch_overs = switch_overs
-        node.handle_rpc(REMOVE_MEMBER, self._on_call)
-        node.handle_rpc(REQUEST_REMOVAL, self._on_request)
 
     # On any node
 
@@ -73,33 +63,28 @@ class Removals:
             raise RemovalFailed(outcome.word, outcome.status, outcome.message)
         return MemberRemoved(removed=outcome.removed, members=outcome.members, voters=outcome.voters)
 
-    async def _on_request(self, payload: bytes) -> bytes:
+    @rpc(REQUEST_REMOVAL, LEADER_SECONDS)
+    async def _request(self, *, member: str) -> Outcome:
+        """Remove a member as `remove` does, for a program that is not a node."""
         try:
-            done = await self.remove(msgspec.msgpack.decode(payload, type=Call).member)
-            outcome = Outcome(removed=done.removed, members=done.members, voters=done.voters)
+            done = await self.remove(member)
         except RemovalFailed as error:
-            outcome = Outcome(word=error.word, status=error.status, message=str(error))
-        return msgspec.msgpack.encode(outcome)
+            return Outcome(word=error.word, status=error.status, message=str(error))
+        return Outcome(removed=done.removed, members=done.members, voters=done.voters)
 
     async def _ask_leader(self, member: str) -> Outcome:
-        response = await ask_leader(
-            self._node,
-            REMOVE_MEMBER,
-            Call(member=member),
-            timeout=LEADER_SECONDS,
-            failure=RemovalFailed,
-            uncertain=f"whether {member} was removed is unknown: try again",
-        )
-        return msgspec.msgpack.decode(response, type=Outcome)
+        uncertain = f"whether {member} was removed is unknown: try again"
+        async with asking_leader(self._node, RemovalFailed, uncertain):
+            return await self._remove_as_leader(member=member)
 
     # On the leader's node
 
-    async def _on_call(self, payload: bytes) -> bytes:
+    @rpc("member.remove", LEADER_SECONDS, AtTermEnd.WAIT)
+    async def _remove_as_leader(self, *, member: str) -> Outcome:
         try:
-            outcome = await self._remove(msgspec.msgpack.decode(payload, type=Call).member)
+            return await self._remove(member)
         except RemovalFailed as error:
-            outcome = Outcome(word=error.word, status=error.status, message=str(error))
-        return msgspec.msgpack.encode(outcome)
+            return Outcome(word=error.word, status=error.status, message=str(error))
 
     async def _remove(self, wanted: str) -> Outcome:
         node = self._node

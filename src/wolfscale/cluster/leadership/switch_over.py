@@ -21,11 +21,13 @@ from wolfscale.api.switching import (
     SwitchOverFailed,
 )
 from wolfscale.cluster.cluster import NodeCluster
-from wolfscale.cluster.leadership.leader_change import ask_leader, is_meant, named_member
+from wolfscale.cluster.leadership.leader_change import asking_leader, is_meant, named_member
 from wolfscale.common import logs
 from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.mariadb_versions import is_newer, series_name
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
+from wolfscale.node.peers.leader_calls import AtTermEnd
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -38,10 +40,7 @@ from wolfscale.replication.members.steps import DatabaseState
 
 log = logs.logger("wolfscale.app.switch_over")
 
-SWITCH_OVER = "leader.switch"
-# 0.7.0: it calls and serves this RPC; otherwise a field of the other would do.
-WHEN_IDLE = "leader.switch_when_idle"
-"""A switchover that ends no long work has its own RPC."""
+REQUESTED = "a switchover was requested"
 CATCH_UP_SECONDS = 5.0
 """The chosen member has this long to apply the committed log, before writes are stopped for a switchover."""
 AFTER_WORK_SECONDS = 20.0
@@ -54,13 +53,6 @@ MAX_NAMED = 5
 LEADER_SECONDS = 110.0
 """The switchover RPC times out after this long, more than all steps of a switchover may take."""
 WRITABLE_SECONDS = 15.0
-
-
-class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader's node for a switchover."""
-
-    to: str | None = None
-    accept_damage: bool = False
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,10 +79,8 @@ class SessionSearch(Protocol):
         """Return all such sessions in words, or with `waits` those that are worth waiting for."""
 
 
-class SwitchOvers:
+class SwitchOvers(RpcService):
     """This class is both client and server of the switchover RPC.
-
-    It registers the RPC handler, so it must be created before the node runs.
 
     Args:
         node: the Raft node, which calls the leader's node.
@@ -108,15 +98,13 @@ class SwitchOvers:
         long_snapshots: Callable[[Node, LongWork], Awaitable[list[str] | None]],
         sessions_with_state: SessionSearch,
     ) -> None:
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
         self._views = views
         self._long_snapshots = partial(long_snapshots, node)
         self._sessions_with_state = sessions_with_state
         self._cluster = NodeCluster(node)
         self._under_way = False
-        node.handle_rpc(SWITCH_OVER, self._on_call)
-        node.handle_rpc(WHEN_IDLE, partial(self._on_call, when_idle=True))
 
     # On any node
 
@@ -125,11 +113,14 @@ class SwitchOvers:
     ) -> SwitchedOver:
         """Transfer leadership to a member, and wait until that member accepts writes; see `LeaderSwitch`."""
         started = trio.current_time()
-        call = Call(to=to, accept_damage=accept_damage)
-        outcome = await self._ask(SWITCH_OVER if wait_seconds is None else WHEN_IDLE, call)
-        while outcome.word in TRANSIENT and trio.current_time() < started + (wait_seconds or 0):
+        request = self._switch if wait_seconds is None else self._switch_when_idle
+        uncertain = "whether the leader will change is unknown: see `wolfscale status`"
+        while True:
+            async with asking_leader(self._node, SwitchOverFailed, uncertain):
+                outcome = await request(to=to, accept_damage=accept_damage)
+            if outcome.word not in TRANSIENT or trio.current_time() >= started + (wait_seconds or 0):
+                break
             await trio.sleep(RETRY_SECONDS)
-            outcome = await self._ask(WHEN_IDLE, call)
         if outcome.word:
             raise SwitchOverFailed(outcome.word, outcome.status, outcome.message)
         with trio.move_on_after(WRITABLE_SECONDS) as scope:
@@ -157,30 +148,19 @@ class SwitchOvers:
             running=outcome.running,
         )
 
-    async def _ask(self, name: str, call: Call) -> Outcome:
-        response = await ask_leader(
-            self._node,
-            name,
-            call,
-            timeout=LEADER_SECONDS,
-            failure=SwitchOverFailed,
-            uncertain="whether the leader will change is unknown: see `wolfscale status`",
-        )
-        return msgspec.msgpack.decode(response, type=Outcome)
-
     def _takes_writes(self, view: View, outcome: Outcome) -> bool:
         return view.writable and view.term >= outcome.term
 
     # On the leader's node
 
-    async def _on_call(self, payload: bytes, *, when_idle: bool = False) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=Call)
-        reason = "a switchover was requested"
-        return msgspec.msgpack.encode(
-            await self.transfer_leadership(
-                call.to, reason, accept_damage=call.accept_damage, when_idle=when_idle
-            )
-        )
+    @rpc("leader.switch", LEADER_SECONDS, AtTermEnd.WAIT)
+    async def _switch(self, *, to: str | None = None, accept_damage: bool = False) -> Outcome:
+        return await self.transfer_leadership(to, REQUESTED, accept_damage=accept_damage)
+
+    # 0.7.0: it calls and serves this RPC; otherwise an argument of the other would do.
+    @rpc("leader.switch_when_idle", LEADER_SECONDS, AtTermEnd.WAIT)
+    async def _switch_when_idle(self, *, to: str | None = None, accept_damage: bool = False) -> Outcome:
+        return await self.transfer_leadership(to, REQUESTED, accept_damage=accept_damage, when_idle=True)
 
     async def transfer_leadership(
         self, to: str | None, reason: str, *, accept_damage: bool = False, when_idle: bool = False

@@ -2,14 +2,10 @@
 
 from collections.abc import Sequence
 
-import msgspec
-import trio
-
-from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.node.errors import NodeError
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.node_calls import SLOW_CALL_SECONDS
 from wolfscale.proxy.rules.delegated_variables import is_delegated
@@ -17,11 +13,6 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.scheduled_events import SCHEDULER
 
-log = logs.logger("wolfscale.app.global_settings")
-
-RECORD = "settings.record"
-CHANGE = "settings.change"
-APPLY = "settings.apply"
 SPREAD_SECONDS = 2.0
 """A SET GLOBAL waits this long for the other nodes; a node that is down gets the value when it returns."""
 _SWITCH = dict.fromkeys(("'ON'", "1", "TRUE", "DEFAULT"), True) | dict.fromkeys(
@@ -29,33 +20,8 @@ _SWITCH = dict.fromkeys(("'ON'", "1", "TRUE", "DEFAULT"), True) | dict.fromkeys(
 )
 
 
-class RecordCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader to record the global variables set on its MariaDB in a term."""
-
-    term: int
-    names: list[str]
-    defaults: list[str]
-    user: str
-
-
-class ChangeCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader to set global variables for an administrator, and to record them."""
-
-    term: int
-    values: dict[str, str]
-    user: str
-
-
-class ApplyCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks a node to apply the global variables recorded up to a GTID sequence number."""
-
-    sequence: int
-
-
-class GlobalSettingCalls:
+class GlobalSettingCalls(RpcService):
     """This class is both client and server of the RPCs that replicate SET GLOBAL.
-
-    It registers the RPC handlers, so it must be created before the node runs.
 
     Args:
         node: the Raft node, which calls the other nodes.
@@ -63,34 +29,8 @@ class GlobalSettingCalls:
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
-        if lifecycle is not None:
-            node.handle_rpc(RECORD, self._on_record)
-            node.handle_rpc(CHANGE, self._on_change)
-            node.handle_rpc(APPLY, self._on_apply)
-
-    async def spread(self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
-        """Ask the leader's node to record its values of these global variables and send them to all nodes.
-
-        Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
-        """
-        call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
-        await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=SLOW_CALL_SECONDS)
-
-    async def change(self, *, term: int, values: dict[str, str], user: str) -> tuple[int, str, str] | None:
-        """Ask the leader's node to set global variables on all nodes.
-
-        Returns:
-            The error number, SQLSTATE and message if a value is refused, otherwise None.
-
-        Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
-        """
-        call = ChangeCall(term=term, values=values, user=user)
-        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=SLOW_CALL_SECONDS)
-        return msgspec.msgpack.decode(refusal, type=tuple[int, str, str]) if refusal else None
 
     async def listed(self) -> list[dict[str, str]]:
         """Return the cluster-wide global variables as this node's MariaDB has them.
@@ -111,24 +51,29 @@ class GlobalSettingCalls:
             raise DatabaseUnavailable("the leader has changed meanwhile")
         return lifecycle
 
-    async def _on_change(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=ChangeCall)
+    @rpc("settings.change", SLOW_CALL_SECONDS)
+    async def change(self, *, term: int, values: dict[str, str], user: str) -> tuple[int, str, str] | None:
+        """Set global variables on all nodes for an administrator, and record them.
+
+        Returns:
+            The error number, SQLSTATE and message if a value is refused, otherwise None.
+        """
         # The values become part of the node's own SQL, and the proxy may be of another release.
-        if not all(is_delegated(name, value) for name, value in call.values.items()):
+        if not all(is_delegated(name, value) for name, value in values.items()):
             raise WolfScaleError("the leader's node does not make this setting for an administrator")
-        others = {name: value for name, value in call.values.items() if name != SCHEDULER}
-        values = {name: value for name, value in others.items() if value != "DEFAULT"}
+        others = {name: value for name, value in values.items() if name != SCHEDULER}
+        assigned = {name: value for name, value in others.items() if value != "DEFAULT"}
         try:
-            if SCHEDULER in call.values:
-                await self._set_scheduler(call.term, call.values[SCHEDULER], call.user)
-            await self._primary(call.term).settings.assign(values)
+            if SCHEDULER in values:
+                await self._set_scheduler(term, values[SCHEDULER], user)
+            await self._primary(term).settings.assign(assigned)
         except ServerError as error:
-            return msgspec.msgpack.encode((error.errno, error.sqlstate, error.message))
+            return error.errno, error.sqlstate, error.message
         except ConnectionLost as error:
             raise DatabaseUnavailable(str(error)) from error
-        defaults = [name for name in others if name not in values]
-        await self._record(RecordCall(term=call.term, names=list(values), defaults=defaults, user=call.user))
-        return b""
+        defaults = [name for name in others if name not in assigned]
+        await self.spread.here(term=term, names=list(assigned), defaults=defaults, user=user)
+        return None
 
     async def _set_scheduler(self, term: int, value: str | None, user: str) -> None:
         """Set `event_scheduler` to a constant, or with None to what a client has given the server."""
@@ -139,43 +84,28 @@ class GlobalSettingCalls:
             raise ServerError(Errno.WRONG_VALUE_FOR_VAR, "42000", message)
         await events.set_scheduler(user, on=None if value is None else _SWITCH[value.upper()])
 
-    async def _on_record(self, payload: bytes) -> bytes:
-        await self._record(msgspec.msgpack.decode(payload, type=RecordCall))
-        return b""
-
-    async def _record(self, call: RecordCall) -> None:
-        lifecycle = self._primary(call.term)
-        names, defaults = (
-            [name for name in each if name.lower() != SCHEDULER] for each in (call.names, call.defaults)
-        )
+    @rpc("settings.record", SLOW_CALL_SECONDS)
+    async def spread(self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
+        """Record the values that the leader's MariaDB has got in a term, and send them to all nodes."""
+        lifecycle = self._primary(term)
+        given, reset = ([name for name in each if name.lower() != SCHEDULER] for each in (names, defaults))
         try:
-            if names or defaults:
-                await lifecycle.settings.record(names, defaults, call.user)
-            if names != call.names or defaults != call.defaults:
-                await self._set_scheduler(call.term, None if names != call.names else "DEFAULT", call.user)
+            if given or reset:
+                await lifecycle.settings.record(given, reset, user)
+            if given != names or reset != defaults:
+                await self._set_scheduler(term, None if given != names else "DEFAULT", user)
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-        apply = msgspec.msgpack.encode(ApplyCall(sequence=lifecycle.committed_sequence))
-        with trio.move_on_after(SPREAD_SECONDS):
-            async with trio.open_nursery() as nursery:
-                for member in self._node.membership.members:
-                    if member.id != self._node.id and self._node.connected(member.id):
-                        nursery.start_soon(self._tell, member.address, apply)
+        await self._apply.on_others(sequence=lifecycle.committed_sequence)
 
-    async def _tell(self, address: str, payload: bytes) -> None:
-        try:
-            await self._node.call(address, APPLY, payload, timeout=SPREAD_SECONDS)
-        except (NodeError, WolfScaleError) as error:
-            log.debug("a member learns of a setting later", address=address, reason=str(error))
-
-    async def _on_apply(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=ApplyCall)
+    @rpc("settings.apply", SPREAD_SECONDS)
+    async def _apply(self, *, sequence: int) -> None:
+        """Apply the global variables that are recorded up to a GTID sequence number."""
         lifecycle = self._lifecycle
         if lifecycle is None or not lifecycle.serving:
             raise DatabaseUnavailable("it is not ready")
-        await lifecycle.applied_changes.wait_until(lambda: lifecycle.applied_sequence >= call.sequence)
+        await lifecycle.applied_changes.wait_until(lambda: lifecycle.applied_sequence >= sequence)
         try:
             await lifecycle.settings.apply()
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-        return b""

@@ -8,7 +8,6 @@ that one of its words may name. Its account sees all of them, whereas a client's
 import sys
 from collections.abc import AsyncIterator, Iterable, Sequence
 
-import msgspec
 import trio
 
 from wolfscale.cluster.proxy_calls.state_lookup import state_uses
@@ -18,6 +17,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.names import lower_case
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
@@ -28,8 +28,6 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 
-IS_STATELESS = "procedure.is_stateless"
-STATE_USES = "procedure.state_uses"
 CALL_SECONDS = 5.0
 MAX_PROGRAMS = 200
 MAX_CHARACTERS = 1 << 16
@@ -38,30 +36,14 @@ _CHARACTER_SETS = frozenset({"utf8", "utf8mb3", "utf8mb4", "latin1", "ascii"})
 _OTHER_SYNTAX = frozenset({"ORACLE", "MSSQL"})
 
 
-class ProcedureCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader of a term about one procedure."""
-
-    term: int
-    procedure: TableName
-
-
-class NamesCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader of a term about what is defined under some names."""
-
-    term: int
-    names: Sequence[Name]
-
-
-class ProcedureCalls:
-    """This class is both client and server of the RPCs, so it must be created before the node runs."""
+class ProcedureCalls(RpcService):
+    """This class is both client and server of the RPCs."""
 
     def __init__(self, node: Node, lifecycle: Lifecycle, database: Database) -> None:
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
         self._database = database
         self._one_at_a_time = trio.Lock()
-        node.handle_rpc(IS_STATELESS, self._on_call)
-        node.handle_rpc(STATE_USES, self._on_names)
 
     async def state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
         """Ask the leader which session state some names use; one of release 0.7.0 knows of none.
@@ -69,43 +51,32 @@ class ProcedureCalls:
         Raises:
             RpcUnavailable, RpcUncertain, RpcFailed: the leader cannot tell now.
         """
-        call = msgspec.msgpack.encode(NamesCall(term=term, names=names))
         try:
-            reply = await self._node.call(None, STATE_USES, call, timeout=SLOW_CALL_SECONDS)
+            return await self._state_uses(term=term, names=names)
         except RpcFailed as error:
             if error.kind != UNKNOWN_CALL:
                 raise
             return ()
-        return msgspec.msgpack.decode(reply, type=list[tuple[Name, StateUse]])
 
-    async def _on_names(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=NamesCall)
+    @rpc("procedure.state_uses", SLOW_CALL_SECONDS)
+    async def _state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
         # Sessions also ask a primary that is stepping down.
-        if call.term != self._lifecycle.primary_term:
+        if term != self._lifecycle.primary_term:
             raise DatabaseUnavailable("it is not the primary")
         async with await self._database.connect() as connection:
-            return msgspec.msgpack.encode(await state_uses(connection, call.names))
+            return await state_uses(connection, names)
 
+    @rpc("procedure.is_stateless", CALL_SECONDS)
     async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
-        """Ask the leader whether a procedure is stateless by the present definitions.
-
-        Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: the leader cannot tell now.
-        """
-        call = ProcedureCall(term=term, procedure=procedure)
-        reply = await self._node.call(None, IS_STATELESS, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
-        return msgspec.msgpack.decode(reply, type=bool)
-
-    async def _on_call(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=ProcedureCall)
+        """Return whether a procedure is stateless by the present definitions of the leader of a term."""
         with trio.move_on_after(CALL_SECONDS):
             async with self._one_at_a_time:
-                if call.term != self._node.term or not self._lifecycle.writable:
+                if term != self._node.term or not self._lifecycle.writable:
                     raise DatabaseUnavailable("it is not the primary")
                 async with await self._database.connect() as connection:
                     await connection.query("SET SESSION lock_wait_timeout=1")
-                    return msgspec.msgpack.encode(await is_stateless(connection, call.procedure))
-        raise WolfScaleError(f"the definitions for {call.procedure} were not read in {CALL_SECONDS:g} s")
+                    return await is_stateless(connection, procedure)
+        raise WolfScaleError(f"the definitions for {procedure} were not read in {CALL_SECONDS:g} s")
 
 
 async def is_stateless(connection: Connection, procedure: TableName) -> bool:

@@ -7,26 +7,23 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 
-import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
 from wolfscale.node.peers.links import HEARD_MS
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.raft.types import Member, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
-REPLAY = "replays.replay"
-CONFIRM = "replays.confirm"
+CALL_SECONDS = 5.0
 SILENT_SHARE = 0.75
 """A member is silent after this share of an election timeout, as a leader that has timed out must be."""
 
 
-class ReplayCalls:
+class ReplayCalls(RpcService):
     """This class is both client and server of the RPCs about the barrier.
-
-    It registers the RPC handlers, so it must be created before the node runs.
 
     Args:
         node: the Raft node.
@@ -38,31 +35,26 @@ class ReplayCalls:
     def __init__(
         self, node: Node, lifecycle: Lifecycle, proxies: set[Caller], election_seconds: float
     ) -> None:
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
         self._proxies = proxies
         self._silent_seconds = min(HEARD_MS / 1000, SILENT_SHARE * election_seconds)
-        node.handle_rpc(REPLAY, self._on_replay)
-        node.handle_rpc(CONFIRM, self._on_confirm)
 
     async def wait_for_replays(self) -> None:
         """Wait until each proxy within reach of this leader has replayed, or has nothing to replay."""
         node = self._node
-        payload = msgspec.msgpack.encode(node.term)
         calls = [
-            partial(node.call, member.address, REPLAY, payload)
+            partial(self._replay.at, member.address, node.term)
             for member in node.membership.members
             if member.id != node.id and member.suffrage is not Suffrage.WITNESS and self._is_heard(member)
         ]
-        await _ask_all([partial(self._on_replay, payload), *calls])
+        await _ask_all([partial(self._replay.here, node.term), *calls])
 
+    @rpc("replays.confirm", CALL_SECONDS)
     async def confirm(self, *, term: int, former_term: int) -> bool:
-        """Ask the leader of a term whether no barrier has opened since a former term.
-
-        Raises:
-            WolfScaleError: the leader has not responded, or is of a release without a barrier.
-        """
-        return await self._node.call(None, CONFIRM, msgspec.msgpack.encode((term, former_term))) == b"\x01"
+        """Return whether this node leads in a term, and no barrier has opened since a former term."""
+        lifecycle = self._lifecycle
+        return lifecycle.writable and term == self._node.term and lifecycle.replayed_term == former_term
 
     def _is_heard(self, member: Member) -> bool:
         # The streams of a machine that has stopped responding stay open for a while.
@@ -73,20 +65,13 @@ class ReplayCalls:
             and self._node.connected(member.id)
         )
 
-    async def _on_replay(self, payload: bytes) -> bytes:
-        term = msgspec.msgpack.decode(payload, type=int)
+    @rpc("replays.replay", CALL_SECONDS)
+    async def _replay(self, term: int) -> None:
         await _ask_all(partial(proxy.request, "replay", term=term) for proxy in self._proxies)
-        return b""
-
-    async def _on_confirm(self, payload: bytes) -> bytes:
-        term, former_term = msgspec.msgpack.decode(payload, type=tuple[int, int])
-        lifecycle = self._lifecycle
-        is_in_time = lifecycle.writable and term == self._node.term and lifecycle.replayed_term == former_term
-        return b"\x01" if is_in_time else b"\x00"
 
 
 async def _ask_all(calls: Iterable[Callable[[], Awaitable[object]]]) -> None:
-    """Wait for all calls. One fails if its party is gone, or is of a release that lacks it."""
+    """Wait for all calls. One fails if its party is gone, or runs release 0.7.0."""
 
     async def ask(call: Callable[[], Awaitable[object]]) -> None:
         with suppress(WolfScaleError):

@@ -5,10 +5,10 @@ import contextlib
 import msgspec
 import trio
 
-from wolfscale.cluster.proxy_calls.member_calls import ask_others
 from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
@@ -27,13 +27,6 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
 
-KILL = "sessions.kill"
-INTERRUPT = "sessions.interrupt"
-INTERRUPT_READ = "sessions.interrupt_read"
-ENDING = "sessions.ending"
-UPLOADS = "sessions.uploads"
-PROCESSES = "sessions.processes"
-HAS_THREAD = "sessions.has_thread"
 KILL_SECONDS = 9.0
 UPLOADS_SECONDS = 1.0
 """Counting the uploads in progress has this short timeout, because writes are paused meanwhile."""
@@ -45,23 +38,6 @@ INTERRUPT_SECONDS = 3.0
 """This RPC timeout plus `proxy.session.interruption.COMMIT_SECONDS` stays below `KILL_SECONDS`."""
 
 
-class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader of a term to interrupt one proxy connection on its MariaDB."""
-
-    connection_id: int
-    term: int
-    connection: bool
-    unasked: bool = False
-
-
-class EndingCall(msgspec.Struct, frozen=True, kw_only=True):
-    """This RPC request asks the leader of a term why a connection to its MariaDB has ended."""
-
-    connection_id: int
-    term: int
-    seconds: float
-
-
 async def sessions_on_leader(node: Node) -> dict[str, dict[str, str]]:
     """Return the sessions that the members report in time, by their connection ids on this leader."""
     return by_leader_connection(await reports_to_leader(node), node.id)
@@ -69,17 +45,15 @@ async def sessions_on_leader(node: Node) -> dict[str, dict[str, str]]:
 
 async def reports_to_leader(node: Node) -> list[NodeProcesses]:
     """Return the process lists that this leader and the other members report in time."""
-    reports = await ask_others(node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+    report = SessionCalls.report.sent_by(node)
+    reports = await report.on_others()
     with contextlib.suppress(WolfScaleError):
-        own = await node.call(None, PROCESSES, b"", timeout=PROCESSES_SECONDS)
-        reports.append(msgspec.msgpack.decode(own, type=NodeProcesses))
+        reports.append(await report())
     return reports
 
 
-class SessionCalls:
+class SessionCalls(RpcService):
     """This class is both client and server of the RPCs that kill and list sessions across the cluster.
-
-    It registers the RPC handlers, so it must be created before the node runs.
 
     Attributes:
         workers: a caller for each proxy worker that follows this node; the task that serves a worker adds and
@@ -90,16 +64,9 @@ class SessionCalls:
         self, node: Node, lifecycle: Lifecycle, clients: ClientSessions, workers: set[Caller]
     ) -> None:
         self.workers = workers
-        self._node = node
+        super().__init__(node)
         self._lifecycle = lifecycle
         self._clients = clients
-        node.handle_rpc(KILL, self._on_kill)
-        node.handle_rpc(INTERRUPT, self._on_interrupt)
-        node.handle_rpc(INTERRUPT_READ, self._on_interrupt_read)
-        node.handle_rpc(ENDING, self._on_ending)
-        node.handle_rpc(UPLOADS, self._on_uploads)
-        node.handle_rpc(PROCESSES, self._on_processes)
-        node.handle_rpc(HAS_THREAD, self._on_has_thread)
         lifecycle.count_uploads = self.uploads
 
     async def kill(self, call: KillCall) -> Killed:
@@ -110,13 +77,8 @@ class SessionCalls:
         """
         if call.unless_ambiguous and call.id is not None and await self._is_ambiguous(call.id):
             return Killed(ambiguous=1)
-        found = [await self._kill_here(call)]
-        if found[0].found and call.user is None:
-            return found[0]
-        found += await ask_others(
-            self._node, KILL, msgspec.msgpack.encode(call), Killed, timeout=KILL_SECONDS
-        )
-        return sum(found, Killed())
+        killed = await self._kill.here(call)
+        return killed if killed.found and call.user is None else sum(await self._kill.on_others(call), killed)
 
     async def interrupt(
         self, connection_id: int, *, leader: bool, term: int, connection: bool, unasked: bool = False
@@ -128,19 +90,16 @@ class SessionCalls:
         """
         if not leader:
             return await self._interrupt_here(connection_id, connection=connection, unasked=unasked)
-        call = InterruptCall(connection_id=connection_id, term=term, connection=connection, unasked=unasked)
-        response = await self._node.call(
-            None, INTERRUPT, msgspec.msgpack.encode(call), timeout=INTERRUPT_SECONDS
+        return await self._interrupt_on_leader(
+            connection_id=connection_id, term=term, connection=connection, unasked=unasked
         )
-        return response == b"\x01"
 
     async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
         """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
         member = self._node.member
         if member is not None and member.address == address:
             return await self._interrupt_here(connection_id, connection=connection)
-        call = msgspec.msgpack.encode((connection_id, connection))
-        return await self._node.call(address, INTERRUPT_READ, call, timeout=INTERRUPT_SECONDS) == b"\x01"
+        return await self._interrupt_read.at(address, connection_id, connection=connection)
 
     async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
         """Return why a connection to the local or the leader's MariaDB has ended; see `NodeCalls.ending_of`.
@@ -150,16 +109,14 @@ class SessionCalls:
         """
         if not leader:
             return await self._ending_here(connection_id, seconds)
-        call = msgspec.msgpack.encode(EndingCall(connection_id=connection_id, term=term, seconds=seconds))
-        return Ending((await self._node.call(None, ENDING, call, timeout=SERVER_SECONDS)).decode())
+        return await self._ending_on_leader(connection_id, term, seconds)
 
     async def uploads(self) -> int:
         """Return how many commands the proxies of all nodes are streaming to the leader and cannot resend.
 
         A member that does not respond promptly is counted as having none.
         """
-        here = await self._uploads_here()
-        return here + sum(await ask_others(self._node, UPLOADS, b"", int, timeout=UPLOADS_SECONDS))
+        return await self._uploads.here() + sum(await self._uploads.on_others())
 
     async def is_applying_blocked(self) -> bool:
         """Return whether this node's MariaDB cannot apply the log because a session holds a lock.
@@ -203,17 +160,17 @@ class SessionCalls:
         if self._node.leader is None:
             return False
         try:
-            response = await self._node.call(None, HAS_THREAD, str(number).encode(), timeout=SERVER_SECONDS)
+            has_thread = await self._has_thread(str(number).encode())
         except WolfScaleError:
             return False  # KILL must work with a leader that hangs
-        return response == b"\x01" and is_ambiguous(await self._reports(), number)
+        return has_thread and is_ambiguous(await self._reports(), number)
 
     async def _reports(self) -> list[NodeProcesses]:
-        reports = [await self._processes_here()]
-        reports += await ask_others(self._node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
-        return reports
+        return [await self.report.here(), *await self.report.on_others()]
 
-    async def _processes_here(self) -> NodeProcesses:
+    @rpc("sessions.processes", PROCESSES_SECONDS)
+    async def report(self) -> NodeProcesses:
+        """Return the sessions of this node's proxies, and the threads of its MariaDB."""
         columns: tuple[str, ...] = COLUMNS
         threads: list[Row] = []
         # List the threads first, so that a new session's thread is not mistaken for a foreign one.
@@ -230,7 +187,8 @@ class SessionCalls:
             threads=threads,
         )
 
-    async def _kill_here(self, call: KillCall) -> Killed:
+    @rpc("sessions.kill", KILL_SECONDS)
+    async def _kill(self, call: KillCall, /) -> Killed:
         killed = Killed()
         for worker in list(self.workers):
             try:
@@ -254,45 +212,35 @@ class SessionCalls:
         except ServerError as error:
             raise DatabaseUnavailable(str(error)) from error
 
-    async def _on_ending(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=EndingCall)
-        if self._node.term != call.term:
+    @rpc("sessions.ending", SERVER_SECONDS)
+    async def _ending_on_leader(self, connection_id: int, term: int, seconds: float) -> Ending:
+        if self._node.term != term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
-        return (await self._ending_here(call.connection_id, call.seconds)).value.encode()
+        return await self._ending_here(connection_id, seconds)
 
-    async def _uploads_here(self) -> int:
+    @rpc("sessions.uploads", UPLOADS_SECONDS)
+    async def _uploads(self) -> int:
         count = 0
         for worker in list(self.workers):
             with trio.move_on_after(UPLOADS_SECONDS), contextlib.suppress(ControlLost):
                 count += await worker.request("uploads")
         return count
 
-    async def _on_uploads(self, payload: bytes) -> bytes:
-        return msgspec.msgpack.encode(await self._uploads_here())
-
-    async def _on_processes(self, _payload: bytes) -> bytes:
-        return msgspec.msgpack.encode(await self._processes_here())
-
-    async def _on_has_thread(self, payload: bytes) -> bytes:
+    @rpc("sessions.has_thread", SERVER_SECONDS, as_number=True)
+    async def _has_thread(self, digits: bytes, /) -> bool:
         try:
-            ids = await self._clients.ids()
+            return int(digits) in await self._clients.ids()
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-        return b"\x01" if int(payload) in ids else b"\x00"
 
-    async def _on_kill(self, payload: bytes) -> bytes:
-        killed = await self._kill_here(msgspec.msgpack.decode(payload, type=KillCall))
-        return msgspec.msgpack.encode(killed)
+    @rpc("sessions.interrupt_read", INTERRUPT_SECONDS, as_array=True, as_number=True)
+    async def _interrupt_read(self, connection_id: int, *, connection: bool) -> bool:
+        return await self._interrupt_here(connection_id, connection=connection)
 
-    async def _on_interrupt_read(self, payload: bytes) -> bytes:
-        connection_id, connection = msgspec.msgpack.decode(payload, type=tuple[int, bool])
-        return b"\x01" if await self._interrupt_here(connection_id, connection=connection) else b"\x00"
-
-    async def _on_interrupt(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=InterruptCall)
-        if self._lifecycle.primary_term != call.term:
+    @rpc("sessions.interrupt", INTERRUPT_SECONDS, as_number=True)
+    async def _interrupt_on_leader(
+        self, *, connection_id: int, term: int, connection: bool, unasked: bool = False
+    ) -> bool:
+        if self._lifecycle.primary_term != term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
-        done = await self._interrupt_here(
-            call.connection_id, connection=call.connection, unasked=call.unasked
-        )
-        return b"\x01" if done else b"\x00"
+        return await self._interrupt_here(connection_id, connection=connection, unasked=unasked)

@@ -13,8 +13,8 @@ from operator import attrgetter
 import msgspec
 import trio
 
-from wolfscale.cluster.proxy_calls.member_calls import ask_others
 from wolfscale.common.reports.statements import Author, StatementOrder, StatementReport, StatementRow
+from wolfscale.node.declared_rpcs import RpcService, rpc
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.node_names import node_name
@@ -28,7 +28,6 @@ from wolfscale.proxy.cluster.statement_totals import (
 )
 from wolfscale.proxy.errors import ControlLost
 
-STATEMENTS = "sessions.statements"
 WORKER_SECONDS = 1.5
 NODE_SECONDS = 2.5
 ENTRIES_PER_SECOND = 1000
@@ -64,10 +63,8 @@ class _Collection:
     rows: dict[str | None, list[StatementRow]] = field(default_factory=dict)
 
 
-class StatementCalls:
+class StatementCalls(RpcService):
     """This class implements `StatementSource`, and responds to the RPC of other nodes.
-
-    It registers the RPC handler, so it must be created before the node runs.
 
     Args:
         node: this node.
@@ -75,13 +72,12 @@ class StatementCalls:
     """
 
     def __init__(self, node: Node, workers: Collection[Caller]) -> None:
-        self._node = node
+        super().__init__(node)
         self._workers = workers
         self._collection = _Collection([], [], [], [], 0.0)
         self._collecting = trio.Lock()
         self._author: Author | None = None
         self._author_of, self._author_until = 0, 0.0
-        node.handle_rpc(STATEMENTS, self._on_statements)
 
     async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
         """Return the first rows in this order, of one user's statements or with None of everybody's."""
@@ -111,8 +107,7 @@ class StatementCalls:
 
     async def _collect(self) -> _Collection:
         began = time.monotonic()
-        reports = [await self._here()]
-        reports += await ask_others(self._node, STATEMENTS, b"", NodeStatements, timeout=NODE_SECONDS)
+        reports = [await self._report.here(), *await self._report.on_others()]
         known = {report.node for report in reports}
         missing = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
         entries = [entry for report in reports for entry in report.entries]
@@ -121,7 +116,8 @@ class StatementCalls:
         valid_until = began + len(entries) // ENTRIES_PER_SECOND
         return _Collection(entries, running, missing, running_missing, valid_until)
 
-    async def _here(self) -> NodeStatements:
+    @rpc("sessions.statements", NODE_SECONDS)
+    async def _report(self) -> NodeStatements:
         responses: list[object] = []
 
         async def ask(worker: Caller) -> None:
@@ -150,9 +146,6 @@ class StatementCalls:
             running=longest_running(running),
             has_all_running=has_all_running,
         )
-
-    async def _on_statements(self, _payload: bytes) -> bytes:
-        return msgspec.msgpack.encode(await self._here())
 
 
 async def _rows(records: list[Entry | Running], user: str | None) -> list[StatementRow]:

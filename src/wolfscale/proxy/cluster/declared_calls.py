@@ -1,7 +1,6 @@
 """A method's signature declares a call on the control stream, for both the sender and the handler.
 
-Arguments travel by name. A handler ignores those that it does not know, and fills in the declared defaults.
-So a call may gain an argument with a default, and still pass between neighbouring releases.
+Arguments travel by name; `arguments_of` says how they may change between releases.
 """
 
 import enum
@@ -14,6 +13,7 @@ from typing import Any, Concatenate, cast, get_type_hints
 import msgspec
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.net.declared_arguments import arguments_of
 from wolfscale.proxy.errors import ControlLost
 
 UNKNOWN_REQUEST = "knows no request"
@@ -62,15 +62,9 @@ def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
     """
 
     def declare(method: Method) -> Method:
-        types = get_type_hints(method)
-        _, *parameters = inspect.signature(method).parameters.values()
-        names = [each.name for each in parameters]
-        fields = [
-            (each.name, types[each.name], msgspec.NODEFAULT if each.default is each.empty else each.default)
-            for each in parameters
-        ]
+        types, arguments = get_type_hints(method), arguments_of(method)
         DECLARATIONS[name] = Declaration(
-            arguments=msgspec.defstruct(name, fields, kw_only=True),
+            arguments=arguments,
             needs_leader=needs_leader,
             on_new_term=on_new_term,
             timeout_seconds=timeout_seconds,
@@ -80,7 +74,7 @@ def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
 
         @wraps(method)
         async def send(self: Any, *positional: Any, **named: Any) -> Any:
-            named.update(zip(names, positional, strict=False))
+            named.update(zip(arguments.__struct_fields__, positional, strict=False))
             try:
                 return msgspec.convert(await self.request(name, **named), result)
             except msgspec.ValidationError as error:
