@@ -154,7 +154,7 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 		$$(grep -iE '^(pytest|hypothesis=|mysql-replication|pyyaml|sqlalchemy|hadolint)' requirements.txt)
 	@build/lowest/bin/pytest -q -n 3 --dist loadfile -W default -m "$(FAST)" \
 		--deselect tests/test_imports.py::test_import_contracts_hold \
-		--deselect tests/cli/test_commands.py::test_page_of_the_command_line_is_up_to_date
+		--deselect 'tests/docs/test_reference.py::test_page_is_up_to_date[command-line.md]'
 	@build/lowest/bin/wolfscale demo --tour
 
 # conda-forge builds with old headers of Linux, so its Python lacks calls and constants that Debian's has.
@@ -207,7 +207,5 @@ docs: .venv/docs-installed ## Build the manual as a site in build/site; a dead l
 	@sed -i 's|](\.\./docs/|](../|g' build/docs/bench/RESULTS.md
 	@$(BIN)/zensical build --strict --clean
 
-reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors, alerts
-	@for page in configuration metrics command-line errors alerts; do \
-		$(BIN)/wolfscale reference $$page > docs/$$page.md.new && mv docs/$$page.md.new docs/$$page.md || exit 1; \
-	done
+reference: .venv/installed ## Write the parts of docs/ that come from the code: keys, metrics, commands, alerts
+	@$(BIN)/python -m tests.docs.reference

@@ -6,13 +6,12 @@ import pytest
 
 from tests.api.finding_rows import ROWS
 from tests.api.situations import seen
+from tests.docs.alert_entries import TOPICS
 from tests.support.paths import ROOT
 from tests.support.statuses import node
 from wolfscale.api.dashboard_models import Event, Finding, HistorySeries, Severity
 from wolfscale.api.findings.texts.alert import Alert
 from wolfscale.api.models import DatabaseState, RaftRole
-from wolfscale.cli import reference
-from wolfscale.cli.pages.alerts_page import TOPICS
 from wolfscale.cluster.status.events import KINDS
 from wolfscale.replication.recovery.decision import CloneReason
 
@@ -41,11 +40,6 @@ def cells(lines: list[str]) -> list[list[str]]:
 def words(title: str) -> set[str]:
     """What stands in backticks in the table's first column."""
     return {word for row in rows_of(title) for word in re.findall(r"`([^`]+)`", row[0])}
-
-
-def test_page_is_up_to_date(capsys: pytest.CaptureFixture[str]) -> None:
-    reference.command(reference.Page.ALERTS)
-    assert capsys.readouterr().out == PAGE, "run: make reference"
 
 
 def test_states_and_roles_are_all_there() -> None:

@@ -1,6 +1,7 @@
 """The command line as a user meets it: output, exit codes, next steps, no tracebacks."""
 
 import json
+import re
 import socket
 import subprocess
 import sys
@@ -24,9 +25,6 @@ from wolfscale.api.models import (
 from wolfscale.cli import main, status
 from wolfscale.cli.commands import GROUPS
 from wolfscale.cli.common.exits import CommandError, Exit
-from wolfscale.cli.pages.command_notes import NOTES
-from wolfscale.cli.pages.page import command_line_page
-from wolfscale.config import configuration_reference
 from wolfscale.errors import InvariantError
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 from wolfscale.wal import WalError
@@ -264,26 +262,9 @@ def test_bugs_keep_their_traceback(monkeypatch: pytest.MonkeyPatch, bug: Excepti
         main(["status", "-e", "http://x:1"])
 
 
-def test_reference_prints_the_documentation(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run("reference") == 0
-    assert capsys.readouterr().out == configuration_reference()
-
-
-def test_page_of_the_command_line_is_up_to_date(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run("reference", "command-line") == 0
-    page = ROOT / "docs" / "command-line.md"
-    assert capsys.readouterr().out == page.read_text(encoding="utf-8"), "run: make reference"
-
-
-def test_page_of_the_command_line_has_every_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run("reference", "command-line") == 0
-    out = capsys.readouterr().out
-    assert all(f"| {code.value} |" in out for code in Exit)
-
-
-def test_page_of_the_command_line_has_every_note() -> None:
-    page = command_line_page()
-    assert [command for command, note in NOTES.items() if note not in page] == []
+def test_page_of_the_command_line_has_every_exit_code() -> None:
+    page = (ROOT / "docs" / "command-line.md").read_text(encoding="utf-8")
+    assert re.findall(r"^\| (\d+) \|", page, re.MULTILINE) == [str(code.value) for code in Exit]
 
 
 def test_every_command_has_help_and_the_program_lists_them() -> None:
@@ -294,7 +275,6 @@ def test_every_command_has_help_and_the_program_lists_them() -> None:
     assert response.returncode == 0, response.stderr
     for command in ("start", "proxy", "status", "info", "validate", "account", "wal", "demo"):
         assert command in response.stdout
-    assert "reference" not in response.stdout
     assert "Exit codes" in response.stdout
 
 

@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.paths import ROOT
 from wolfscale.config import (
     Address,
     Config,
@@ -20,7 +19,6 @@ from wolfscale.config import (
     InvalidConfigError,
     SecretMissingError,
     advertised_address,
-    configuration_reference,
     find_config,
     find_secret,
     load,
@@ -714,11 +712,6 @@ def test_advertised_address_is_one_that_peers_can_use() -> None:
 )
 def test_address_is_given_only_where_others_can_use_it(bound: str, advertised: str, expected: str) -> None:
     assert reachable_address(bound, advertised) == expected
-
-
-def test_documentation_is_up_to_date() -> None:
-    page = ROOT / "docs" / "configuration.md"
-    assert page.read_text(encoding="utf-8") == configuration_reference(), "run: make reference"
 
 
 @pytest.mark.parametrize(

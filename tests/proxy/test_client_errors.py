@@ -1,14 +1,15 @@
 """The errors that the proxy makes are documented, and their numbers and states mislead no driver."""
 
 import ast
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from tests.docs.pages import DOCS
 from wolfscale import proxy
-from wolfscale.cli.pages.errors_page import OTHERS, PROXY
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import CutInTwo, DivergingProgram, OutcomeUnknown, ProxyError, ResponseLost
 
@@ -34,6 +35,9 @@ RETRIED_NUMBERS = {1040, 1042, 1205, 1213, 1614} | {1053, 1927, 2006, 2013, 4031
 
 FINAL_CLASSES = {"HY", "42"}
 """Connector/J reports these classes as neither transient, nor a rollback, nor a lost connection."""
+
+NOT_OF_THE_PROXY = {1020, 1044, 1049, 1129, 1130, 1203, 4151} | {2003, 2006, 2013, 2026}
+"""docs/errors.md also has these errors of MariaDB and of drivers, for their causes in a cluster."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,8 +70,28 @@ def raised() -> list[Raised]:
     return errors
 
 
-def test_page_of_errors_has_each_that_the_proxy_raises(raised: list[Raised]) -> None:
-    assert {error.errno for error in raised} <= {row.number for row in (*PROXY, *OTHERS)}
+@pytest.fixture(scope="module")
+def documented() -> list[tuple[int, str]]:
+    """Return the number of each row of docs/errors.md, and its SQLSTATE or "" if it shows none."""
+    page = (DOCS / "errors.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\| (\d+)(?: \((\w+)\))? \|", page, re.MULTILINE)
+    return [(int(number), state) for number, state in rows]
+
+
+def test_page_of_errors_has_those_that_the_proxy_raises_in_order(
+    raised: list[Raised], documented: list[tuple[int, str]]
+) -> None:
+    numbers = [number for number, _ in documented]
+    assert set(numbers) == {error.errno for error in raised} | NOT_OF_THE_PROXY
+    assert numbers == sorted(numbers)
+
+
+def test_page_of_errors_shows_only_states_that_the_proxy_sends(
+    raised: list[Raised], documented: list[tuple[int, str]]
+) -> None:
+    shown = {(number, state) for number, state in documented if state}
+    assert shown
+    assert shown <= {(error.errno, error.sqlstate) for error in raised}
 
 
 def test_error_that_looks_like_a_lost_connection_ends_the_session(raised: list[Raised]) -> None:

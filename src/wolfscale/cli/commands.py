@@ -64,8 +64,7 @@ GROUPS: Final = {
     },
 }
 """The help text lists the commands under these headings, each with its summary."""
-HIDDEN: Final = {"reference": "Print a page of the documentation."}
-COMMANDS: Final = {name: text for group in (*GROUPS.values(), HIDDEN) for name, text in group.items()}
+COMMANDS: Final = {name: text for group in GROUPS.values() for name, text in group.items()}
 """This table maps each command to its summary."""
 
 HELP: Final = (
@@ -84,7 +83,7 @@ class CommandGroup(typer.core.TyperGroup):
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
         # typer reads these names for its "did you mean"; the commands themselves come from `get_command`.
-        self.commands = dict.fromkeys(name for name in COMMANDS if name not in HIDDEN)  # type: ignore[assignment]
+        self.commands = dict.fromkeys(COMMANDS)  # type: ignore[assignment]
         self._lists = False
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -101,12 +100,7 @@ class CommandGroup(typer.core.TyperGroup):
         if cmd_name not in COMMANDS:
             return None
         if self._lists:
-            return typer.core.TyperCommand(
-                name=cmd_name,
-                help=COMMANDS[cmd_name],
-                hidden=cmd_name in HIDDEN,
-                rich_markup_mode=None,
-            )
+            return typer.core.TyperCommand(name=cmd_name, help=COMMANDS[cmd_name], rich_markup_mode=None)
         return build_command(cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:

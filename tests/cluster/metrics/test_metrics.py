@@ -13,13 +13,11 @@ from prometheus_client.openmetrics import parser as openmetrics_parser
 from prometheus_client.openmetrics.exposition import generate_latest as generate_openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.support.paths import ROOT
 from tests.support.statuses import node
 from wolfscale.api.models import ProxyStatus
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.cluster.metrics import database, process, proxy, raft, replication
 from wolfscale.cluster.metrics.metric import Kind, Metric, Sample
-from wolfscale.cluster.metrics.page import metrics_page
 from wolfscale.cluster.metrics.registry import registry_of
 from wolfscale.cluster.metrics.table import METRICS
 from wolfscale.common.reports.histogram import Histogram
@@ -28,8 +26,6 @@ from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
-
-DOCUMENT = ROOT / "docs" / "metrics.md"
 
 
 def families(*samples: Sample, openmetrics: bool = False) -> dict[str, Family]:
@@ -152,7 +148,3 @@ def test_names_follow_prometheus_conventions(metric: Metric) -> None:
 def test_names_are_given_once() -> None:
     names = [metric.name for metric in METRICS]
     assert len(names) == len(set(names))
-
-
-def test_page_is_up_to_date() -> None:
-    assert DOCUMENT.read_text(encoding="utf-8") == metrics_page(), "run: make reference"

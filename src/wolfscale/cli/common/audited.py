@@ -29,7 +29,7 @@ _COMMANDS: Final = {
     Audited.AT_NEXT_START: ("restore",),
     Audited.BY_PROCESS: ("start", "proxy", "demo", "reload"),
     Audited.READ_ONLY: (
-        *("init", "validate", "status", "history", "top", "info", "wal inspect", "reference"),
+        *("init", "validate", "status", "history", "top", "info", "wal inspect"),
         *("import check", "import status", "undo find", "archive find"),
         *("backup status", "backup list", "backup verify"),
     ),

@@ -1,4 +1,4 @@
-"""This module generates docs/alerts.md from the texts of the alerts, and adds `alerts_sections`."""
+"""This module writes the entries of docs/alerts.md from the texts of the alerts."""
 
 import re
 import textwrap
@@ -12,7 +12,6 @@ from wolfscale.api.findings.texts.databases import Databases, Statements
 from wolfscale.api.findings.texts.imports import Imports
 from wolfscale.api.findings.texts.machines import Machines
 from wolfscale.api.findings.texts.settings import Settings
-from wolfscale.cli.pages.alerts_sections import WRITTEN_SECTIONS
 
 TOPICS: Final[dict[str, type[Alert]]] = {
     "No writes": NoWrites,
@@ -28,35 +27,10 @@ TOPICS: Final[dict[str, type[Alert]]] = {
 
 _WIDTH: Final = 100
 
-_HEAD: Final = """\
-# Alerts
 
-For whoever looks up an alert, a state or an event that a node shows.
-
-`wolfscale status` and the dashboard show the alerts, which the HTTP API calls `findings`. Each
-entry here has an alert's text, its severity and the next step, as status prints them, and often a
-note. A name in capitals, such as NODE, stands for what varies, and `…` for further details.
-[Troubleshooting](troubleshooting.md#begin-here) has the first steps and the disasters.
-
-* To start or restart a node, run `systemctl start wolfscale-node` or
-  `systemctl restart wolfscale-node` as root on its machine.
-* To read a node's *messages*, run `journalctl -u wolfscale-node`. *The log* is the cluster's log of
-  transactions.
-* To test the network, run `nc -vz HOST 7400` from each machine to the other's peer port.
-* To test the *store* of the backups, which is the bucket or directory in `[backup] target`, run
-  `wolfscale validate` on the member that uploads. Failing backups do not affect clients.
-"""
-
-_FOOT: Final = """\
-This page is written by `make reference`; change `src/wolfscale/api/findings/texts/` or
-`src/wolfscale/cli/pages/alerts_sections.py` instead.
-"""
-
-
-def alerts_page() -> str:
-    """Return docs/alerts.md as Markdown."""
-    topics = (f"## {title}\n" + "\n".join(_entries(topic)) for title, topic in TOPICS.items())
-    return "\n".join([_HEAD, *topics, WRITTEN_SECTIONS, _FOOT])
+def alert_entries() -> str:
+    """Return a section for each topic as Markdown, with an entry for each alert."""
+    return "\n".join(f"## {title}\n" + "\n".join(_entries(topic)) for title, topic in TOPICS.items())
 
 
 def _entries(topic: type[Alert]) -> Iterator[str]:

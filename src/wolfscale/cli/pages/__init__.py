@@ -1,1 +1,0 @@
-"""These modules generate pages of the manual for `wolfscale reference`."""
