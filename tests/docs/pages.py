@@ -6,19 +6,6 @@ from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
 
-POINTERS = (
-    "accounts.md",
-    "existing-server.md",
-    "first-cluster.md",
-    "kubernetes.md",
-    "second-site.md",
-    "sizing.md",
-    "transaction-reads.md",
-    "transaction-replay.md",
-    "upgrades.md",
-)
-"""Messages of releases up to 0.6.0 name these pages, which now only lead to the new places."""
-
 
 def code_blocks(page: str, heading: str) -> list[str]:
     """Return the fenced blocks of code between a heading and the next one."""
