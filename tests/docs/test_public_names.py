@@ -13,8 +13,16 @@ from wolfscale.demo import ClusterPlan, DemoCluster, running_cluster
 ROWS = re.findall(r"^\| `([\w.]+)` \| (.*) \|$", (ROOT / "docs" / "python.md").read_text(), re.MULTILINE)
 
 
-def test_page_lists_the_modules_that_the_first_release_named():
-    assert {"wolfscale.app.admin", "wolfscale.app.standalone", "wolfscale.demo"} <= dict(ROWS).keys()
+def test_page_lists_each_name_where_it_is_defined():
+    """A package may gather the names of its own modules."""
+    homes = [
+        (module, getattr(importlib.import_module(module), name).__module__)
+        for module, names in ROWS
+        if "__all__" not in names
+        for name in re.findall(r"`(\w+)`", names)
+    ]
+    assert homes
+    assert [(module, home) for module, home in homes if not f"{home}.".startswith(f"{module}.")] == []
 
 
 @pytest.mark.parametrize(("module", "names"), ROWS)

@@ -1,4 +1,4 @@
-"""The node writes the file by which tools reach its MariaDB. `admin_connection_info` is public here too."""
+"""The node writes the file by which tools reach its MariaDB."""
 
 from functools import partial
 from pathlib import Path
@@ -6,12 +6,10 @@ from pathlib import Path
 import msgspec
 import trio
 
-from wolfscale.app.admin import FILE_NAME, DatabaseAccess, admin_connection_info
+from wolfscale.app.admin import FILE_NAME, DatabaseAccess
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.database import Database
-
-__all__ = ["admin_connection_info", "keep_database_access", "save_database_access"]
 
 
 def save_database_access(data_dir: Path, access: DatabaseAccess) -> None:

@@ -1,1 +1,0 @@
-"""This package keeps two public names of `wolfscale.cluster` at their documented places."""

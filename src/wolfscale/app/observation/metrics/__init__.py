@@ -1,1 +1,0 @@
-"""This package keeps `build_registry` at its documented place."""
