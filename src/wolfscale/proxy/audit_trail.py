@@ -1,6 +1,9 @@
 """The audit trail gets what the proxy refuses or does itself, since no server's audit plugin sees that.
 
 An error's message may repeat a value of the statement, so a line has only the error's number.
+
+The relay makes no errors, but leaves them to the session's task. So each goes through `Session._send_error`,
+or through the listener during a login, and a statement that succeeds meets none of this code.
 """
 
 import re

@@ -312,7 +312,8 @@ class BackendConnection:
         """Have the server report the transaction characteristics, in this response and at each change.
 
         The server knows only those that were set while it tracked them. Other connections do without: the
-        reports raise the status flag by which a result set shows that it has written.
+        reports raise the status flag by which a result set shows that it has written, which would cost each
+        INSERT ... RETURNING a round trip.
 
         Raises: as `run`.
         """

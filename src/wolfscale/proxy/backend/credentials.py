@@ -1,4 +1,8 @@
-"""The proxy keeps a client's credentials after its login, to open the session's other connections."""
+"""The proxy keeps a client's credentials after its login, to open the session's other connections.
+
+They stay in memory only, until the session has ended and its pooled connections are closed or reused. A
+remote login sends them to the leader's node, which forgets them afterwards.
+"""
 
 import msgspec
 

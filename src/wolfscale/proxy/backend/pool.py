@@ -2,7 +2,7 @@
 
 A new connection costs a server thread and the wait for a greeting. So an ended session's connection is reset
 and kept for a few seconds. It serves only the same account from the same address, which logs in on it again.
-proxy/DESIGN.md gives the rule, which rests on three checks:
+That rests on three checks:
 
 * The session has run only commands and statements that a reset is known to undo (`state.reuse`).
 * At the session's end, the connection is reset and checked for state that stored programs can leave beyond a
@@ -10,7 +10,9 @@ proxy/DESIGN.md gives the rule, which rests on three checks:
   must be reviewed for each new series.
 * After the next login, the server confirms the same `user@host` and the limits of a new connection.
 
-Nothing is pooled if the server has `init_connect`, which it runs for new connections only.
+Nothing is pooled if the server has `init_connect`, which it runs for new connections only, or a global
+`max_user_connections`. Nor are a follower's connections to the leader: a reset and a login on one take more
+bytecodes than a new connection does.
 """
 
 import math

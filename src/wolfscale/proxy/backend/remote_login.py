@@ -11,6 +11,9 @@ responding. `links.leader_links.MAX_PIPELINED` limits their number.
 
 The request and the response are one packet each, in MessagePack. Nodes of different releases exchange them:
 fields keep their names, and new fields need defaults.
+
+The node waits for the greeting, the login, the setup and the settings in turn. Sending the last two together
+would save only one of five local round trips.
 """
 
 from collections.abc import Mapping, Sequence

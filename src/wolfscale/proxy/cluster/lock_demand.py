@@ -1,8 +1,8 @@
 """A split transaction may defer its metadata locks on the leader, unless the leader demands them.
 
 The leader demands them from before a statement that may need an exclusive lock until its end
-(`proxy_service.split.lock_calls`). A demand lapses unless it is renewed, so a lost leader leaves nothing
-behind.
+(`cluster.proxy_calls.split.lock_calls`). A demand lapses unless it is renewed, so a lost leader leaves
+nothing behind.
 """
 
 from time import monotonic

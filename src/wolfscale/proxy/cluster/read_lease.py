@@ -1,8 +1,9 @@
 """A worker learns that its node's log holds every acknowledged write: from the lease, or by asking.
 
 The lease is in shared memory. Without one, and for a strong read, the worker sends `REQUEST` on a socket of
-its own, and gets a `RESPONSE` once the leader has confirmed what is committed (`proxy_service.read_leases`).
-Both ends are served by the reactor, since a task at each would cost more than the read.
+its own, and gets a `RESPONSE` once the leader has confirmed what is committed
+(`cluster.proxy_calls.read_leases`). Both ends are served by the reactor, since a task at each would cost more
+than the read.
 """
 
 import socket

@@ -1,4 +1,7 @@
-"""A session notes which digest wrote a heavy commit, so that a finding can name it (pure)."""
+"""A session notes which digest wrote a heavy commit, so that a finding can name it (pure).
+
+The log has neither accounts nor the statements of row events, so it cannot tell what makes a follower lag.
+"""
 
 from wolfscale.proxy.cluster.statement_totals import Entry
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait

@@ -2,6 +2,8 @@
 
 The session has a third connection for this, which is read-only and never pooled. Nothing here waits for a
 leader or for the server to catch up.
+
+The local connection would not do, since the session's views, and so its consistency, belong to its node.
 """
 
 import trio

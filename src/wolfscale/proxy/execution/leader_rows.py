@@ -8,7 +8,8 @@ The steps run in the client's session, with its privileges, under LOCK TABLES:
 4. The client's statement runs, and takes its new columns from the helper columns (`ddl.alterations`).
 
 Each step has the same result on every server, and only the last changes what applications see. After an error
-the helper columns are dropped. If the connection is lost the leader's node drops them.
+the helper columns are dropped. If the connection is lost the leader's node drops them. The steps work on the
+table itself, since a renamed copy would lose its triggers and the foreign keys to it.
 
 If the steps cannot run, a MyISAM, Aria or MEMORY table is still numbered in the order of a unique key.
 """

@@ -3,6 +3,10 @@
 Any CALL is sent as one that may do anything: under the DDL marker, and with transaction characteristics
 tracked. Only its response can show that it was stateless, by the version of the definitions that comes with
 it. So a procedure may be redefined at any moment, and nothing waits for that. This module does no I/O.
+
+The DDL marker must be on disk before the CALL is sent, so doing without it would need a lease that each DDL
+statement revokes. DDL that is killed between its binlog write and its capture gives up its locks before the
+version grows. A CALL that ends in that moment is treated as DML whose trigger has run the new body.
 """
 
 from collections.abc import Callable

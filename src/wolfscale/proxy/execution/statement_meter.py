@@ -1,4 +1,9 @@
-"""A meter times a session's statements, in the relay and in the task alike, for the statistics by digest."""
+"""A meter times a session's statements, in the relay and in the task alike, for the statistics by digest.
+
+A statement costs one lookup in the worker's table, since its digest text is made when the digest is cached.
+Running calls cost nothing: the worker reads them from its sessions' meters when it is asked. Durations are
+kept as histograms, which merge exactly, unlike percentiles.
+"""
 
 import math
 from collections.abc import Iterable

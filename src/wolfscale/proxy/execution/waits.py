@@ -1,4 +1,8 @@
-"""A statement may wait in the proxy, and a KILL can interrupt such a wait."""
+"""A statement may wait in the proxy, and a KILL can interrupt such a wait.
+
+A KILL QUERY marks the session's command. The runner sends no marked statement but COMMIT and ROLLBACK, so a
+new wait needs no check of its own.
+"""
 
 import time
 from collections.abc import Iterator

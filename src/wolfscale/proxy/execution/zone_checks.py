@@ -3,6 +3,7 @@
 Row events carry no zone (MARIADB.md, 40.3). The proxy finds what the SQL writes, and the leader's node
 follows that to the tables. Nothing is read or asked for a write in the global zone, unless a stored program
 sets a zone. DDL is refused if it would complete a pair of such a program and such a column.
+DDL itself is logged with its zone.
 """
 
 import re

@@ -88,7 +88,9 @@ NOT_RELAYED = int(
 )
 """These capabilities change the wire format in ways that the proxy does not relay.
 
-Clients are still offered TLS and compression, which end at the proxy.
+Clients are still offered TLS and compression, which end at the proxy. With cached metadata a server omits the
+column definitions that it has last sent on its own connection, whereas the client keeps those of whichever
+connection ran the statement last.
 """
 _RETRIES = 2
 """A login begins again so often if its server is lost after the greeting."""

@@ -3,6 +3,9 @@
 Whatever may change the session ends the cached route: another statement, a response that tells something new,
 and the session's task. So a read checks only what changes from outside, and what differs between reads. A
 cached route decides nothing itself: it admits a read only if `route` would give the same route again.
+
+A new condition in `route` that can change between two reads needs a check in `CachedRoute.admits`, and an
+event in tests/proxy/relay/test_cached_route.py, which compares sessions with and without cached routes.
 """
 
 from wolfscale.mysql.constants import Status

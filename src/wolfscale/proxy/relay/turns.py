@@ -1,7 +1,10 @@
 """While its machine is full, a worker lets only a few slow reads run at once, and queues the others (no I/O).
 
-The node sets the limit (`proxy_service.full_machine`). For the session's books a queued read has been sent to
-a server that is slow to read it, so all that guards a response guards this wait too.
+The node sets the limit (`cluster.proxy_calls.full_machine`). To the session's `Exchange` a queued read has
+been sent to a server that is slow to read it, so all that guards a response guards this wait too.
+
+A higher priority for MariaDB's own threads would not do: the threads that commit are those of the clients.
+Only the relay queues reads, so those with compression or from another node's clients take no turns.
 """
 
 from time import monotonic

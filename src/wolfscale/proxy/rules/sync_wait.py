@@ -1,6 +1,9 @@
 """Applications that were written for Galera ask for fresh reads with `wsrep_sync_wait` (pure).
 
 MariaDB keeps the mask although Galera is off, and the proxy acts on it. A build without Galera has no mask.
+
+The server owns the value: a connection's setup reports it, and the proxy queries it after a SET that names it
+and after a stored program. The journal keeps that value, not the client's text.
 """
 
 SYNC_WAIT = "WSREP_SYNC_WAIT"

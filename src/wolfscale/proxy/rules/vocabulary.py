@@ -3,6 +3,9 @@
 Any other word is a name, and one name is classified like another: sqlglot is not given it (`queries`), and
 the cache leaves it out (`structures`). A word too many costs a cache miss. A word that a rule looks for and
 that is missing here would be a wrong hit, so a test searches the rules for such words.
+
+A rule that copies a name into the `Statement` must teach `structures.Template` its place, as `opens` does.
+tests/proxy/rules/test_structures.py compares the cache with the rules.
 """
 
 from sqlglot.dialects.mysql import MySQL

@@ -51,6 +51,9 @@ Each match contains one of the pattern's clues, which are found several times as
 class DigestText(msgspec.Struct, frozen=True, gc=False):
     """A digest text names all statements that differ only in literals, comments and amounts of whitespace.
 
+    It is also the key by which `execution.programs` remembers what a statement runs. So it must keep every
+    name, or else not be `is_whole`.
+
     Attributes:
         id: a hash of the whole text.
         text: the text, shortened to about `MAX_TEXT_BYTES`.
