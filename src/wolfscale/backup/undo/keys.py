@@ -1,8 +1,12 @@
 """The server finds the steps that conflict with a unique key or a foreign key, by its own collations.
 
-Two things are asked of a value that a step restores or takes away. *How often does it occur?* After a step,
-that is as often as now, plus the images that the steps so far have restored, minus those that they have taken
-away. *Has something that stays used it since?* Later changes stay, and so do the rows that are left.
+A step undoes one row change. If it conflicts, the undo skips its row, which stays as it is; the code says
+that the row is *left*.
+
+Two things are checked for each key value that a step restores or removes. *How often would it occur?* After a
+step, that is as often as now, plus the row images that the steps so far have restored, minus those that they
+have removed. *Has a change that is not undone used it since?* Such changes *stay*: they are those of later
+transactions, and those of the skipped rows.
 
 The log lacks the rows of a cascade, but has the update from which it began. The new values of that update are
 the only ones that the cascade can have given to other rows, so these stay too.
@@ -110,7 +114,7 @@ class Keys:
             await scratch.add(table, exposed, BEFORE if cascade.reference else AFTER)
 
     async def check(self, progress: Callable[[int], None]) -> None:
-        """Leave the steps after which a value would have a wrong count, and report how far each rule is."""
+        """Skip as conflicts the steps that would violate a key, and report the progress of each check."""
         for rule in self._rules:
             await self._check(rule, 0, progress, locks=False)
 
@@ -121,7 +125,7 @@ class Keys:
                 await self._check(rule, lowest, lambda _step: None, locks=True)
 
     async def check_later_values(self) -> None:
-        """Leave the steps that need a value which a later change has deleted, or given to another row."""
+        """Skip as conflicts the steps that need a value which was later deleted, or given to another row."""
         later, changed = self._later, list[Key]()
         while batch := self._plan.later_values(later):
             for number in {key for _, key, _ in batch}:
@@ -148,7 +152,10 @@ class Keys:
         self._later = later
 
     async def settle(self) -> None:
-        """Leave all that depends on a row that is left. A rollback must not take this back."""
+        """Skip as conflicts the steps that depend on a skipped row, until no further row is skipped.
+
+        This changes the scratch tables, so it must not run in a transaction that may be rolled back.
+        """
         while self._left < self._plan.count_conflicts():
             for key in await self._take_out_left():
                 for each in self._references_to(key):
@@ -161,7 +168,7 @@ class Keys:
                     await self._leave(self._joined(self._values[rule.key], key), wrong, rule.reason)
 
     async def _take_out_left(self) -> list[Key]:
-        """Make the values of the newly left rows the staying ones, and return the keys that have any."""
+        """Move the values of newly skipped rows to the staying values, and return the keys that have any."""
         plan, changed = self._plan, dict[Key, None]()
         for key in self._values:
             await self._staying[key].clear()
@@ -225,7 +232,7 @@ class Keys:
         return rule.is_foreign and self._plan.is_unchecked
 
     async def _leave_restoring(self, key: Key, staying: Key, reason: str, condition: str = "TRUE") -> None:
-        """Leave the steps that restore a value of a key which is among those that stay after them."""
+        """Skip as conflicts the steps that restore a key value which a later, staying change has used."""
         await self._leave(
             self._joined(self._values[key], staying, condition),
             f"s.side = {BEFORE} AND s.step < v.steps",

@@ -1,7 +1,8 @@
-"""A server that does not start, or waits for a clone, can do without the log that it has not applied.
+"""This module decides whether the node may purge log entries that its own MariaDB has not applied.
 
-Any other server needs it however long it takes: a clone, repair or catch-up that lost the log after its
-position would begin again, and never end.
+It may if the server waits for a clone or repeatedly fails to recover, since a clone replaces those entries.
+In any other state they must stay, however long that takes: a clone, repair or catch-up that lost the entries
+after its position would begin again, and never end.
 """
 
 from wolfscale.replication.lifecycle.condition import Condition
@@ -11,7 +12,7 @@ from wolfscale.replication.members.steps import DatabaseState, Step
 
 
 class LogNeed:
-    """This object follows the lifecycle's steps, to tell whether the server has any use for the log."""
+    """This object counts consecutive recoveries, and says whether unapplied log entries may be purged."""
 
     def __init__(self, context: DatabaseContext, condition: Condition) -> None:
         self._context = context
@@ -19,11 +20,11 @@ class LogNeed:
         self._recoveries = 0
 
     def on_step(self, step: Step) -> None:
-        """Note that a step begins; one recovery follows another only if that has failed."""
+        """Count consecutive recoveries as each step begins; a recovery is repeated only if it has failed."""
         self._recoveries = self._recoveries + 1 if step is Step.RECOVER else 0
 
     def can_spare(self, index: int) -> bool:
-        """Return whether the log may lose the entries up to a stored one, at the price of a clone."""
+        """Return whether the log may be purged up to an index that it has, though a clone must follow."""
         context, condition = self._context, self._condition
         awaits_clone = condition.state is DatabaseState.CLONE_NEEDED and condition.doubt is None
         if not (awaits_clone or self._recoveries > STARTS_BEFORE_CLONE) or context.concerns.undecided:

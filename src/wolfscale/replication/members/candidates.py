@@ -44,13 +44,15 @@ def best_donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) 
 
 
 def sounder_than(donor: Peer, others: Iterable[str], peers: Iterable[Peer], known: Verification) -> list[str]:
-    """Return the members whose data is better than a donor's, even if they are down or recovering.
+    """Return the names of the members whose data has a better `Soundness` grade than a donor's.
+
+    Members that are down or recovering count too: the clone waits for them, so that it copies no damage.
 
     Args:
         donor: the best donor that is available.
         others: the names of the members with data, except the recipient.
         peers: the members with a recent status.
-        known: the verdicts.
+        known: the results of the comparisons, which grade the members that are down.
     """
     grades = {name: soundness(name, (), known) for name in others}
     for peer in peers:
@@ -76,5 +78,8 @@ def are_stranded(peers: Iterable[Peer]) -> bool:
 
 
 def newest_lineage(peers: Iterable[Peer]) -> int:
-    """Return the latest term in which data that a peer descends from was chosen as a last resort, or 0."""
+    """Return the term of the latest forced recovery that any peer's data reflects, or 0 if there is none.
+
+    Data reflects a forced recovery if it was chosen in it, or was since cloned or repaired from such data.
+    """
     return max((peer.notice.lineage or 0 for peer in peers), default=0)
