@@ -39,7 +39,7 @@ AIM = 0.8
 MIN_SHARE = 0.5
 """The leader's rate is never less than this share of the follower's rate."""
 MIN_RATE = 16 * GROUP_WORK
-"""The leader's rate is never less than this much work per second, whatever was measured."""
+"""The leader's rate is never less than this much work per second: about ten small transactions."""
 SLOWER_PER_SECOND, FASTER_PER_SECOND = 4.0, 2.0
 """The leader's rate falls and rises by at most these factors per second."""
 UNUSED_SECONDS = 3.0

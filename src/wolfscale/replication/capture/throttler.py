@@ -4,6 +4,12 @@ A group that waits in the capture holds its locks, and all commits behind it. So
 wait earlier, in their proxies and between their transactions. The leader names them by the GTIDs that they
 have written. The large groups of one table are a job, whichever connections and nodes they came through, and
 only a job that has more than its share of the backlog is named. The module does no I/O.
+
+The binlog says what is large, and not the statement, since it has the rows of triggers and procedures too. It
+names no account, and a job often shares its account with the application, so a job is known by its table. A
+single job's share is a half, each of two jobs has a third, and so on. So a job that changes tables is held
+too, while an upload waits neither for DDL nor for a job on another table. A job that changes connections has
+no next transaction to delay, so a commit that joins a backlog all the same waits for its response.
 """
 
 import math

@@ -97,6 +97,7 @@ class LeaderChoice:
             term_start_committed=cluster.term_start_committed,
             is_transferring=cluster.is_transferring,
             is_ready=is_ready,
+            # During a forced recovery, any other member would have to apply the same DDL first.
             is_bound=condition.primary_term is not None
             or condition.applies_doubtful
             or self._transfer.planned,

@@ -24,6 +24,7 @@ LONG_SECONDS = 2.0
 FINISH_SECONDS = 5.0
 """Running schema changes have this long to finish before they are interrupted."""
 ROLLBACK_SECONDS = 30.0
+"""A switchover waits this long for the rollback of those changes, while other clients keep writing."""
 POLL_SECONDS = 0.25
 QUERY_SECONDS = 5.0
 

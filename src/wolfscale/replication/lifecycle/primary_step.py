@@ -26,6 +26,7 @@ from wolfscale.replication.recovery.decision import Position
 log = logs.logger("wolfscale.replication.lifecycle")
 
 DRAIN_SECONDS = 15.0
+"""A primary is fenced if it is not drained this long after the wait for its open transactions."""
 BARRIER_SECONDS = 2.0
 """Other writes wait no longer than this for the replays, whose proxy may hang."""
 SLOW_TRANSACTIONS_SECONDS, SLOW_DRAIN_SECONDS = 1.0, 5.0
@@ -99,6 +100,7 @@ class PrimaryStep:
                 if context.cluster.own.notice.slowness.cause and best_successor(context.cluster.peers()):
                     with trio.move_on_after(SLOW_DRAIN_SECONDS):
                         drained = await self._drain(role, SLOW_TRANSACTIONS_SECONDS)
+                    # Each step takes a slow member long, so it becomes a replica only after the transfer.
                     self._transfer.begin_now()
                 else:
                     drained = await self._drain(role, math.inf)

@@ -6,6 +6,8 @@ the sequence is then behind, and the next primary would issue the same values ag
 So the marks that have changed go into the log before each group (`log/marks.py`), until the node has stored
 them as rows. It cannot write those first, since the waiting commit holds up all later ones. The next primary
 advances the sequences that are behind the rows, or behind the marks of the log's last group.
+
+The marks cannot be derived from the group, since a column's default may be any expression.
 """
 
 from contextlib import suppress

@@ -2,6 +2,9 @@
 
 An ALTER that was logged in two phases is read as one: COMMIT ALTER as the plain statement, and START ALTER
 and ROLLBACK ALTER as comments, which count as transactional.
+
+Each comment is as long as the event that it replaces. Since the comments need no DDL marker, the two phases
+cost a short ALTER only one more commit.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,6 +1,11 @@
 """Work that follows each commit is done for many commits at once, unless a read waits for it.
 
 The first commit after a pause is never delayed, so batches form only while commits keep coming.
+
+A waiting read rings its worker's bell (`cluster/proxy_calls/readers.py`), and its node sends the leader the
+frame `HURRY`. A `Demand` ends the pauses for as long as it lasts, and reaches the leader as `is_awaited` in
+the member's status. Tasks renew one, and so do standalone proxies, `max_lag`, and reads below the level
+`cluster`.
 """
 
 from collections.abc import Callable

@@ -2,6 +2,9 @@
 
 The node takes the lock while it writes the marker of such groups, and a backup while it ends. It is a lock of
 MariaDB, so any process can take it, it ends with its session, and a promotion can kill its holder.
+
+STOP SLAVE would outlast a backup that is killed, roll back a large transaction, and leave the second
+replication connection free to commit its ALTER.
 """
 
 import hashlib

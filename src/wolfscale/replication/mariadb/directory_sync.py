@@ -50,7 +50,10 @@ def make_asynchronous(directory: Path) -> None:
 
 
 class SchemaSync:
-    """This object syncs the directories that DDL has changed, and so waits for no table's rows."""
+    """This object syncs the directories that DDL has changed.
+
+    All commits wait meanwhile, and with `syncfs` they would also wait for the rows of unrelated tables.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

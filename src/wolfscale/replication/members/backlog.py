@@ -4,6 +4,9 @@ The module does no I/O and uses no other machine's clock: a member notes when it
 
 Ordinary groups are counted, large ones are weighed by their size, and DDL by its time on the leader. Each
 kind has its own rate, so that one slow group does not spoil the estimate for those that follow it.
+
+Only the replica can measure these rates, since it sees inside a transaction. The estimate needs about two
+seconds to notice large work, and is then usually right within a factor of two.
 """
 
 import bisect

@@ -11,7 +11,11 @@ from enum import Enum
 
 
 class DatabaseState(Enum):
-    """The node's MariaDB is always in one of these states."""
+    """The node's MariaDB is always in one of these states.
+
+    A peer cannot read a status with a state that its release does not know. So a repair has no state of its
+    own, and shows as `CLONE_NEEDED` and `RECOVERING`.
+    """
 
     STOPPED = "stopped"
     RECOVERING = "recovering"

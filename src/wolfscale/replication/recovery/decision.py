@@ -1,7 +1,7 @@
 """This module decides from a recovery's evidence where a server's data stands, or that it needs a clone.
 
-The rules follow `replication/DESIGN.md`. A wrong position means silent data loss, so every doubt ends in a
-repair or a clone; `doubt` decides between them. The module does no I/O.
+A wrong position means silent data loss, so every doubt ends in a repair or a clone; `doubt` decides between
+them. The module does no I/O. "Recovery" in `replication/DESIGN.md` explains the evidence.
 """
 
 from collections.abc import Sequence
