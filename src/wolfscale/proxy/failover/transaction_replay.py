@@ -185,6 +185,7 @@ class TransactionReplay:
     async def _confirm(self, term: int, locked_in: int | None) -> None:
         """Check with the leader, since the view may be late, that nobody else has had the row locks."""
         node = self._connections.backends.node
+        # 0.7.0: such a leader has no barrier, so the call fails, and the replay with it.
         if locked_in is not None and not await node.confirm_replay(term=term, former_term=locked_in):
             raise ReplayFailed(TOO_LATE)
 

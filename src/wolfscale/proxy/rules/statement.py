@@ -34,8 +34,6 @@ class Kind(Enum):
 
 WRITE_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE"})
 """DML statements other than LOAD DATA start with these words."""
-RUNS_PROGRAMS = (Kind.WRITE, Kind.OTHER)
-"""Statements of these kinds may fire a trigger, call a stored function or advance a sequence."""
 _RELAYABLE = frozenset({Kind.READ, Kind.WRITE, Kind.TRANSACTION, Kind.OTHER})
 
 
