@@ -19,6 +19,7 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True):
     write_wait_ms: int = 30_000
     read_wait_ms: int = 5000
     transaction_replay: bool = True
+    # 0.7.0: such a node gives None to a worker that it starts from an upgraded package.
     consistency: Level | None = None
     user_consistency: dict[str, Level] = {}
     users_without_fallback: tuple[str, ...] = ()
