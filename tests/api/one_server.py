@@ -4,10 +4,10 @@ from contextlib import asynccontextmanager
 
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api.data.gateway import NoLeaderError, Purpose, TransactionLost
+from wolfscale.cluster.http_sql.summary import summarize
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.prepared_client import KeptStatements
-from wolfscale.proxy.rules.summary import summarize
 
 SESSION = (
     "SET SESSION sql_mode='STRICT_ALL_TABLES', innodb_lock_wait_timeout=1, autocommit=0, "

@@ -14,7 +14,7 @@ from wolfscale.api.problems import Problem
 from wolfscale.api.routes.leader import LeaderRequest
 from wolfscale.api.routes.members import RemovalRequest
 from wolfscale.api.verification import AcceptRequest, RepairRequest, VerifyRequest
-from wolfscale.proxy.rules.summary import summarize
+from wolfscale.cluster.http_sql.summary import summarize
 
 SMALL = 90
 MAX_BYTES_A_BYTE = 20

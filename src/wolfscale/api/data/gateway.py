@@ -5,6 +5,7 @@ The proxy routes the statements, waits for a leader, checks and rewrites DDL, an
 
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 from wolfscale.api.errors import ApiError
@@ -104,62 +105,36 @@ class SqlSession(Protocol):
         ...
 
 
-class NamedPlace(Protocol):
-    """A named place locates a `:name` parameter in a statement, in bytes of UTF-8."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedParameter:
+    """A named parameter is a `:name` in SQL; its offsets count UTF-8 bytes."""
 
-    @property
-    def name(self) -> str:
-        """Return the parameter's name, without the colon."""
-        ...
-
-    @property
-    def start(self) -> int:
-        """Return the byte offset of the parameter's colon."""
-        ...
-
-    @property
-    def end(self) -> int:
-        """Return the byte offset just after the parameter's name."""
-        ...
+    name: str
+    start: int
+    end: int
 
 
-class StatementSummary(Protocol):
-    """A statement summary holds what is known about SQL without running it."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StatementSummary:
+    """A summary says what kind of statement some SQL contains.
 
-    @property
-    def statements(self) -> int:
-        """Return the number of statements in the SQL."""
-        ...
+    Attributes:
+        statements: the number of statements in the SQL.
+        complete: false if a quote or comment is not closed.
+        is_query: whether the first word is that of a query; a function in the query may still do anything.
+        is_schema_ddl: whether the statement is DDL on something other than accounts.
+        is_temporary: whether the DDL is on a temporary table.
+        schemas: the names, in lower case, that appear where a database name may appear.
+        parameters: the named parameters, in order.
+    """
 
-    @property
-    def complete(self) -> bool:
-        """Return whether every quote and comment in the SQL is closed."""
-        ...
-
-    @property
-    def is_query(self) -> bool:
-        """Return whether the statement is a query that returns rows."""
-        ...
-
-    @property
-    def is_schema_ddl(self) -> bool:
-        """Return whether the statement is DDL on something other than accounts."""
-        ...
-
-    @property
-    def is_temporary(self) -> bool:
-        """Return whether the statement defines a temporary table."""
-        ...
-
-    @property
-    def schemas(self) -> frozenset[str]:
-        """Return the lower-case names of the databases that the statement may refer to."""
-        ...
-
-    @property
-    def parameters(self) -> Sequence[NamedPlace]:
-        """Return the statement's named parameters, in order."""
-        ...
+    statements: int
+    complete: bool
+    is_query: bool = False
+    is_schema_ddl: bool = False
+    is_temporary: bool = False
+    schemas: frozenset[str] = frozenset()
+    parameters: tuple[NamedParameter, ...] = ()
 
 
 class SqlGateway(Protocol):

@@ -7,9 +7,10 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale.api.data.gateway import NoLeaderError, Purpose
+from wolfscale.api.data.gateway import NoLeaderError, Purpose, StatementSummary
 from wolfscale.cluster.http_sql.calls import DataOptions
 from wolfscale.cluster.http_sql.sessions import ProxySession
+from wolfscale.cluster.http_sql.summary import summarize
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
@@ -22,7 +23,6 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
-from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.digest_text import digest_text
 
 MAX_SESSIONS = 8

@@ -2,8 +2,8 @@
 
 import itertools
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from wolfscale.api.data.gateway import NamedParameter, StatementSummary
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
 from wolfscale.mysql.names import as_utf8, folded
 from wolfscale.proxy.sql.splitting import split_statements
@@ -15,38 +15,6 @@ _DATABASE_WORDS = frozenset({"DATABASE", "SCHEMA"})
 _BETWEEN_DATABASE_AND_NAME = frozenset({"IF", "NOT", "EXISTS"})
 _HEAD = 6
 """The object type of a DDL statement appears within this many tokens, even after OR REPLACE DEFINER = ..."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NamedParameter:
-    """A named parameter is a `:name` in SQL; its offsets count UTF-8 bytes."""
-
-    name: str
-    start: int
-    end: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StatementSummary:
-    """A summary says what kind of statement some SQL contains.
-
-    Attributes:
-        statements: the number of statements in the SQL.
-        complete: false if a quote or comment is not closed.
-        is_query: whether the first word is that of a query; a function in the query may still do anything.
-        is_schema_ddl: whether the statement is DDL on something other than accounts.
-        is_temporary: whether the DDL is on a temporary table.
-        schemas: the names, in lower case, that appear where a database name may appear.
-        parameters: the named parameters, in order.
-    """
-
-    statements: int
-    complete: bool
-    is_query: bool = False
-    is_schema_ddl: bool = False
-    is_temporary: bool = False
-    schemas: frozenset[str] = frozenset()
-    parameters: tuple[NamedParameter, ...] = ()
 
 
 def summarize(sql: str) -> StatementSummary:

@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.proxy.rules.summary import NamedParameter, summarize
+from wolfscale.api.data.gateway import NamedParameter
+from wolfscale.cluster.http_sql.summary import summarize
 
 
 @pytest.mark.parametrize(
