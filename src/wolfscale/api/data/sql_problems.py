@@ -167,7 +167,7 @@ _kind(
     Errno.TOO_MANY_USER_CONNECTIONS,
     Errno.USER_LIMIT_REACHED,
 )
-_kind(503, "connection_lost", Errno.CONNECTION_KILLED, Errno.QUERY_INTERRUPTED, Errno.SERVER_SHUTDOWN)
+_kind(503, "connection_lost", *SERVER_GOES)
 _kind(504, "too_slow", Errno.STATEMENT_TIMEOUT, Errno.QUERY_TIMEOUT)
 _kind(413, "too_large", Errno.NET_PACKET_TOO_LARGE, Errno.WARN_ALLOWED_PACKET_OVERFLOWED)
 _kind(507, "disk_full", Errno.DISK_FULL, Errno.RECORD_FILE_FULL)

@@ -11,8 +11,6 @@ from wolfscale.cluster.identity import derived_account
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import is_table
-from wolfscale.mysql.client import Connection
-from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -79,23 +77,11 @@ async def _make_account(database: Database, lifecycle: Lifecycle, account: Accou
     if await _is_there(database, account):
         return
     async with await database.connect() as connection:
-        number = connection.connection_id
-        await lifecycle.marked_sessions.begin(number)
-        finished = False
-        try:
-            await _run(connection, account_statements(account))
-            finished = True
-        except ServerError:
-            finished = True
-            raise
-        finally:
-            lifecycle.marked_sessions.end(number, finished=finished)
+        await lifecycle.marked_sessions.begin(connection.connection_id)
+        with lifecycle.marked_sessions.ending(connection.connection_id):
+            for statement in account_statements(account):
+                await query_unchecked(connection, statement)
     log.info("created the HTTP API's MariaDB account", user=account.user)
-
-
-async def _run(connection: Connection, statements: list[str]) -> None:
-    for statement in statements:
-        await query_unchecked(connection, statement)
 
 
 async def _is_there(database: Database, account: Account) -> bool:

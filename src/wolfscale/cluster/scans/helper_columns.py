@@ -6,6 +6,7 @@ statement runs with the HTTP API's account, because a demoted server does not st
 
 import trio
 
+from wolfscale.api.data.sql_problems import SERVER_GOES
 from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
@@ -25,12 +26,7 @@ POLL_SECONDS = 1.0
 RETRY_SECONDS = 10.0
 """Each attempt on a table that is in use delays the table's other statements for up to a second."""
 
-_TRANSIENT = frozenset(
-    {
-        *(Errno.LOCK_WAIT_TIMEOUT, Errno.OPTION_PREVENTS_STATEMENT, Errno.READ_ONLY_MODE),
-        *(Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED),
-    }
-)
+_TRANSIENT = SERVER_GOES | {Errno.LOCK_WAIT_TIMEOUT, Errno.OPTION_PREVENTS_STATEMENT, Errno.READ_ONLY_MODE}
 _NO_SESSION = 0
 _SESSION = "SET SESSION sql_mode='', check_constraint_checks=0, lock_wait_timeout=1, max_statement_time=0"
 _USERS_TABLES = "table_schema NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys')"
@@ -88,13 +84,12 @@ class HelperColumns:
         clauses = ", ".join(f"DROP IF EXISTS {identifier(column)}" for column in columns)
         async with await open_connection(self._database.socket_path, self._account) as connection:
             await connection.query(_SESSION)
-            number, finished = connection.connection_id, False
+            number = connection.connection_id
             await self._markers.begin(number, term=self._lifecycle.primary_term or -1, tables=[table])
             try:
-                await connection.query(f"ALTER TABLE {'.'.join(map(identifier, table))} {clauses}")
-                finished = True
+                with self._lifecycle.marked_sessions.ending(number):
+                    await connection.query(f"ALTER TABLE {'.'.join(map(identifier, table))} {clauses}")
             except ServerError as error:
-                finished = True
                 if error.errno in _TRANSIENT:
                     raise
                 log.warning(
@@ -105,8 +100,6 @@ class HelperColumns:
                 )
             else:
                 log.info("dropped the helper columns of an interrupted ALTER TABLE", table=str(table))
-            finally:
-                self._lifecycle.marked_sessions.end(number, finished=finished)
 
     async def _helpers(self, condition: str) -> dict[TableName, list[str]]:
         result = await self._database.query(

@@ -74,18 +74,14 @@ async def create_missing(
         return
     async with await database.connect() as connection:
         await marked_sessions.begin(connection.connection_id)
-        finished = False
         try:
-            for statement in statements:
-                await query_unchecked(connection, statement)
-            finished = True
+            with marked_sessions.ending(connection.connection_id):
+                for statement in statements:
+                    await query_unchecked(connection, statement)
         except ServerError as error:
-            finished = True
             log.warning(
                 "MariaDB refused to create the configured first database or account", reason=str(error)
             )
-        finally:
-            marked_sessions.end(connection.connection_id, finished=finished)
 
 
 def password_hash(password: str) -> str:

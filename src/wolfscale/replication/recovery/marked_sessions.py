@@ -4,7 +4,8 @@ A proxy reports when such a statement begins and ends. A proxy that dies reports
 in MariaDB may still be executing. So a session stays marked until the server no longer knows it.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.common.tasks.timers import sleep_aligned
@@ -82,6 +83,16 @@ class MarkedSessions:
         if finished:
             self._close(connection_id)
 
+    @contextmanager
+    def ending(self, connection_id: int) -> Iterator[None]:
+        """Unmark a session after a block, unless that has left a statement without a response."""
+        try:
+            yield
+        except ServerError:
+            self._close(connection_id)
+            raise
+        self._close(connection_id)
+
     async def run(self, statement: str) -> None:
         """Execute one of the node's own non-transactional statements under the DDL marker.
 
@@ -91,15 +102,8 @@ class MarkedSessions:
         """
         async with await self._database.connect() as connection:
             await self._begin(connection.connection_id, changed_tables(statement, ""))
-            finished = False
-            try:
+            with self.ending(connection.connection_id):
                 await connection.query(statement)
-                finished = True
-            except ServerError:
-                finished = True
-                raise
-            finally:
-                self.end(connection.connection_id, finished=finished)
 
     def forget_all(self) -> None:
         """Unmark all sessions after the server was killed; recovery relies on the DDL marker on disk."""
