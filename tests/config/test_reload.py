@@ -52,12 +52,10 @@ def test_reloadable_keys_exist():
 
 
 def test_each_setting_of_a_proxy_is_a_key_and_gets_its_value():
-    section = parsed("[proxy]\nmax_lag = 7\nuser_consistency = { a = 'leader' }").proxy.model_dump(
-        mode="json"
-    )
+    section = parsed("[proxy]\nmax_lag = 7\nuser_consistency = { a = 'leader' }").proxy
     settings = msgspec.json.decode(msgspec.json.encode(ProxySettings.of(section)))
     assert settings.keys() <= ProxyConfig.model_fields.keys()
-    assert settings == {key: section[key] for key in settings}
+    assert settings == section.model_dump(mode="json", include=set(settings))
 
 
 def test_keys_that_need_a_restart_keep_their_values_and_are_named_each_time():

@@ -285,7 +285,7 @@ class MemberParts:
             previous_secret=self._secrets.previous,
             certificates=certificate_files(config),
             peers=(*config.cluster.peers, *self.publisher.views.current.peers),
-            settings=ProxySettings.of(config.proxy.model_dump(mode="json")),
+            settings=ProxySettings.of(config.proxy),
             data=self._data_options(descriptor),
         )
 

@@ -121,7 +121,7 @@ class Workers:
     ) -> None:
         self._config = config
         self._count = count
-        self._settings = WorkerSettings(ProxySettings.of(config.proxy.model_dump(mode="json")))
+        self._settings = WorkerSettings(ProxySettings.of(config.proxy))
         self._secret = secret
         self._listener = listener
         self._data = data
@@ -168,7 +168,7 @@ class Workers:
         Raises:
             WolfScaleError: a worker has not responded in time.
         """
-        await self._settings.change(ProxySettings.of(config.proxy.model_dump(mode="json")))
+        await self._settings.change(ProxySettings.of(config.proxy))
 
     def close(self) -> None:
         """Close the sockets on which clients would wait for a worker, when none will run any more."""

@@ -52,10 +52,6 @@ def run_proxy(config: Config, listen: str, peers: tuple[str, ...], source: Path 
     return trio.run(as_service, _run, Reloader(config, source, f"the proxy at {listen}"), listen, peers)
 
 
-def _settings(config: Config) -> ProxySettings:
-    return ProxySettings.of(config.proxy.model_dump(mode="json"))
-
-
 async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
     config = reloader.current
     secret = find_secret(config)
@@ -71,14 +67,14 @@ async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
     certificates = CertificateWatch([dialer.credentials, *([tls.given] if tls and tls.given else [])])
     proxy = Listener(
         SessionBackends(cluster),
-        _settings(config),
+        ProxySettings.of(config.proxy),
         tls=tls,
         acknowledged=Acknowledged(cluster.numbers),
         of_session=functools.partial(session_backends, cluster),
     )
 
     async def configure(config: Config) -> None:
-        settings, drain_seconds = _settings(config), config.proxy.drain_seconds
+        settings, drain_seconds = ProxySettings.of(config.proxy), config.proxy.drain_seconds
         proxy.configure(settings)
         proxy.drain_seconds = DRAIN_SECONDS if drain_seconds is None else drain_seconds
         # At a greater lag than a read waits for, another follower is better.

@@ -28,6 +28,6 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True):
     max_staleness_seconds: int = 0
 
     @classmethod
-    def of(cls, section: dict[str, object]) -> ProxySettings:
-        """Return the settings among the JSON values of the configuration's section `[proxy]`."""
-        return msgspec.convert(section, cls)
+    def of(cls, section: object) -> ProxySettings:
+        """Return the settings among the attributes of the configuration's section `[proxy]`."""
+        return msgspec.convert(section, cls, from_attributes=True)
