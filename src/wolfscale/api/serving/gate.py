@@ -12,6 +12,7 @@ from typing import Any, Final
 import trio
 
 from wolfscale.api.access import AccessPolicy, Asked, Granted, Preflight, Refused, decide
+from wolfscale.api.problems import ProblemBody, internal_error
 from wolfscale.api.serving.audit_trail import Entry
 from wolfscale.api.serving.origins import Headers, is_forwarded, plain_address
 from wolfscale.api.serving.scopes import is_safe, rule_of
@@ -181,9 +182,7 @@ _LONG_HEADERS: Final = Refused(
     error="headers_too_large",
     message=f"the request's line and headers have more than {HEADER_BYTES} bytes",
 )
-_INTERNAL: Final = Refused(
-    status=500, error="internal_error", message="the node failed to handle this request: see its log"
-)
+_INTERNAL: Final = Refused(status=500, error="internal_error", message=str(internal_error()))
 _DISCONNECTED: Final = Refused(
     status=400, error="incomplete_body", message="the body ended early", field="body"
 )
@@ -274,15 +273,8 @@ def _completed(
 
 
 async def _send_problem(send: Send, refused: Refused, further: Sequence[tuple[str, str]] = ()) -> None:
-    # This is the error format of `wolfscale.api.problems`.
-    problem = {
-        "error": refused.error,
-        "message": refused.message,
-        "field": refused.field,
-        "errno": None,
-        "sqlstate": None,
-    }
-    body = json.dumps(problem, ensure_ascii=False).encode()
+    problem = ProblemBody(error=refused.error, message=refused.message, field=refused.field)
+    body = json.dumps(problem.model_dump(), ensure_ascii=False).encode()
     headers = [
         (b"content-type", b"application/json"),
         (b"content-length", str(len(body)).encode()),
