@@ -69,20 +69,19 @@ class Problem(ApiError):
         super().__init__(message)
 
 
-def change_problem(error: ClusterChangeFailed, field: str) -> Problem:
-    """Return the problem for a failed cluster change; it blames `field` if the member is unknown."""
-    return Problem(error.status, error.word, str(error), field=field if error.status == 404 else None)
-
-
 @contextmanager
 def asking[Service](service: Service | None, field: str) -> Iterator[Service]:
-    """Yield a service of the cluster, and raise a problem if the node has none yet or a change fails."""
+    """Yield a service of the cluster, and raise a problem if the node has none yet or a change fails.
+
+    The problem blames `field` if the request names something unknown.
+    """
     if service is None:
         raise Problem(503, "starting", "this node is starting; try again")
     try:
         yield service
     except ClusterChangeFailed as error:
-        raise change_problem(error, field) from error
+        blamed = field if error.status == 404 else None
+        raise Problem(error.status, error.word, str(error), field=blamed) from error
 
 
 def internal_error() -> Problem:

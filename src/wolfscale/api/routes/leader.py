@@ -7,11 +7,11 @@ from pydantic import Field
 
 from wolfscale.api.bodies import Body
 from wolfscale.api.leader_changes import LeaderChanges
-from wolfscale.api.problems import Problem, ProblemBody, change_problem
+from wolfscale.api.problems import Problem, ProblemBody, asking
 from wolfscale.api.services import Services
 from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
-from wolfscale.api.switching import SwitchedOver, SwitchOverFailed
+from wolfscale.api.switching import SwitchedOver
 
 _RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON."},
@@ -52,14 +52,10 @@ def router(services: Services) -> APIRouter:
     async def switch_over(body: LeaderRequest, request: Request) -> SwitchedOver:
         """Transfer leadership to another member, and respond when that member takes writes."""
         entry_of(request).describe(action="switchover", to=body.to, accept_damage=body.accept_damage)
-        if services.leader is None:
-            raise Problem(503, "starting", "this node is starting; try again")
-        try:
-            done = await services.leader.switch_over(
+        with asking(services.leader, "to") as leader:
+            done = await leader.switch_over(
                 body.to, accept_damage=body.accept_damage, wait_seconds=body.wait_seconds
             )
-        except SwitchOverFailed as error:
-            raise change_problem(error, "to") from error
         entry_of(request).add(leader=done.leader)
         return done
 

@@ -6,8 +6,8 @@ from fastapi import APIRouter, Request
 from pydantic import Field
 
 from wolfscale.api.bodies import Body
-from wolfscale.api.problems import Problem, ProblemBody, change_problem
-from wolfscale.api.removal import MemberRemoved, RemovalFailed
+from wolfscale.api.problems import ProblemBody, asking
+from wolfscale.api.removal import MemberRemoved
 from wolfscale.api.services import Services
 from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
@@ -42,11 +42,7 @@ def router(services: Services) -> APIRouter:
     async def remove_member(body: RemovalRequest, request: Request) -> MemberRemoved:
         """Remove a member for good; its node stops by itself."""
         entry_of(request).describe(action="removal", member=body.member)
-        if services.members is None:
-            raise Problem(503, "starting", "this node is starting; try again")
-        try:
-            return await services.members.remove(body.member)
-        except RemovalFailed as error:
-            raise change_problem(error, "member") from error
+        with asking(services.members, "member") as members:
+            return await members.remove(body.member)
 
     return routes
