@@ -68,7 +68,7 @@ def test_table_is_read_from_the_servers_responses() -> None:
         UniqueKey(name="pair", columns=("shop", "number")),
     )
     assert table.column("NAME") == TableColumn(
-        name="Name", type="varchar(20)", holds=Holds.TEXT, nullable=False, optional=False
+        name="Name", type="varchar(20)", holds=Holds.TEXT, optional=False
     )
     assert [column.holds for column in table.columns.values()][-2:] == [Holds.JSON, Holds.TEXT]
 

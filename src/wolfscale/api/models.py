@@ -321,8 +321,8 @@ class MemberStatus(Shown):
         api_url: `http://host:port` of the member's HTTP API, as it reports it; empty when it serves none that
             other machines can reach.
         host: the member's machine, as the member reports it.
-        sessions: the number of client sessions on the member's proxy; None if it has none, is not heard from,
-            or runs a release that does not report them.
+        sessions: the number of client sessions on the member's proxy; None if it has none, or is not heard
+            from.
         slow: `disk` or `processor` if that makes the member far slower than the others; otherwise None.
         delay_seconds: the member's usual delay by each of the two: the duration of a sync of its log, and the
             time by which its process wakes up late. It is empty when unknown.

@@ -19,7 +19,6 @@ CONFLICTS = frozenset({Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.NEED_
 LOCK_WAIT = Errno.LOCK_WAIT_TIMEOUT
 SERVER_GOES = frozenset({Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED})
 """These errors mean that the session was ended from outside, and its open transaction is rolled back."""
-NO_SUCH_TABLE = Errno.NO_SUCH_TABLE
 DUPLICATE = Errno.DUP_ENTRY
 UNKNOWN_DATABASE = Errno.BAD_DB_ERROR
 

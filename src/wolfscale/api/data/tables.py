@@ -79,7 +79,6 @@ class TableColumn:
         name: the column's name as it was defined.
         type: the column's type, e.g. `bigint(20) unsigned`.
         holds: the kind of values in the column.
-        nullable: true if the column accepts NULL.
         optional: true if an insert may leave the column out.
         automatic: true if the column is AUTO_INCREMENT.
         generated: true if the server computes the column.
@@ -88,7 +87,6 @@ class TableColumn:
     name: str
     type: str
     holds: Holds
-    nullable: bool = True
     optional: bool = True
     automatic: bool = False
     generated: bool = False
@@ -211,7 +209,6 @@ def _column(listed: catalog.TableColumn, documents: set[str]) -> TableColumn:
         name=listed.name,
         type=listed.full_type,
         holds=Holds.JSON if listed.name in documents else _HOLDS.get(listed.type.lower(), Holds.TEXT),
-        nullable=listed.is_nullable,
         optional=listed.has_default or automatic or generated,
         automatic=automatic,
         generated=generated,
