@@ -45,7 +45,7 @@ def base_for(catalog: Catalog, member: str, orders: Orders, now: float) -> Manif
     too early. It is younger than the retention, since a bucket's own rules may delete it soon after that.
     """
     base = next((each for each in reversed(catalog.backups) if not each.base), None)
-    # A member that cannot read differential backups would leave them out of the suspicions that it records.
+    # 0.7.0: such a member cannot read differential backups, and would leave them out of its suspicions.
     if base is None or orders.store_format < VERSION:
         return None
     is_young = 0 <= now - base.began_at < _EARLY * min(orders.schedule.full_every, orders.schedule.keep)
