@@ -106,7 +106,7 @@ test-all: setup test-packages build/compiled ## After a large change: the tests 
 release-check: ## For each release: gate, test-all, compat, debian13, newest-python, mysql-test, image-test, kubernetes-test (or PARTS)
 	@.ci/steps --keep-going $(PARTS)
 
-upgrade-test: setup ## A rolling upgrade under writers from the last release (RELEASE=c7305a32: from another)
+upgrade-test: setup ## A rolling upgrade under writers from the last release
 	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
 
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats a run; FAULTS=kill-leader has no others)

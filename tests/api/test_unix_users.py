@@ -25,7 +25,8 @@ def connected(
     family = socket.AF_INET6 if ":" in bound else socket.AF_INET
     with (
         socket.create_server((bound, 0), family=family, dualstack_ipv6=bound == "::") as listener,
-        socket.create_connection((dialled, listener.getsockname()[1])) as client,
+        # A port that `connect` chooses may be shared with other connections, and then cannot be bound again.
+        socket.create_connection((dialled, listener.getsockname()[1]), source_address=("", 0)) as client,
         listener.accept()[0] as accepted,
     ):
         assert can_tell_users(listener)

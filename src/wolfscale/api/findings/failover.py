@@ -62,6 +62,7 @@ def deadly_statement(seen: Seen) -> Iterator[Finding]:
     """Report each statement that may have ended two servers lately."""
     for member in seen.alive:
         for statement in member.host.deadly_statements:
+            # 0.7.0: its nodes name no user for an HTTP request.
             client = f"the user {statement.user}" if statement.user else "an HTTP request"
             yield Machines.DEADLY_STATEMENT.finding(
                 digest=statement.digest, client=client, node=member.name, statement=statement.text

@@ -86,6 +86,7 @@ class WishedBackups(RpcService):
         try:
             value = await self._wish.at(uploader.address, job, is_full=is_full)
         except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
+            # 0.7.0: its uploader takes no requests.
             if isinstance(error, RpcFailed) and error.kind == UNKNOWN_CALL:
                 message = f"the uploader, {uploader.name}, runs an older WolfScale: upgrade it first"
                 raise BackupFailed("refused", 409, message) from error

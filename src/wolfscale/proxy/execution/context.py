@@ -50,7 +50,7 @@ class SessionContext:
         user_variable_reads: the reader of the session's user variables.
         state_checks: the checker for the state that stored programs may have set.
         outcomes: the object that applies the leader's responses to the session.
-        exchange: the books of the current command, which the relay keeps too.
+        exchange: the state of the current command, which the relay keeps too.
         lock_demand: the leader's demand for the locks of split transactions.
         meter: the meter that counts the statements by digest.
         consistency: the writes that the session's reads must see.

@@ -1,9 +1,9 @@
-"""An exchange keeps the books of one command and its response, for the relay and the task. It does no I/O.
+"""An exchange keeps the state of one command and its response, for the relay and the task. It does no I/O.
 
 Both call `note_sent` and `begin`, and `feed` for each chunk. `consequences` then names the I/O that is due.
 Unless another server must run the statement, they call `accept`, do that I/O, and call `finish`.
 
-A read of a `CachedRoute` calls `begin_again` in place of the first two. That leaves the same books, so any
+A read of a `CachedRoute` calls `begin_again` in place of the first two. That leaves the same state, so any
 response can go the whole way; one that tells nothing new needs only `accept_read`.
 """
 

@@ -53,7 +53,7 @@ class ResponsePath:
 
     Attributes:
         connection: the connection that runs the current command; None between commands.
-        exchange: the books of the current command, which the session's task keeps too.
+        exchange: the state of the current command, which the session's task keeps too.
         data: the bytes to forward.
         is_recorded: the current command needs no call of `record`.
         sent: the client has received a part of the response.

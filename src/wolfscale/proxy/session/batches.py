@@ -1,6 +1,6 @@
 """A batch is a run of DML in a transaction, which the leader gets in one piece (`relay.batch_rules`).
 
-Its responses go through the session's books one by one, as if each statement had been sent alone. So each has
+Its responses go through the session's exchange one by one, as if each statement had been sent alone. So each has
 its own step in the record, and after a failover the batch goes on where the client's responses have ended.
 """
 
@@ -154,7 +154,7 @@ class Batch:
             raise PartlySent from refusal
 
     def _begin(self, member: Member) -> None:
-        """Open the books of the member whose response comes next."""
+        """Begin the exchange of the member whose response comes next."""
         context, statement, prepared = self._context, member.statement, member.prepared
         if self._on_begun is not None:
             self._on_begun(member.payload)
