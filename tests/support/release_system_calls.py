@@ -3,6 +3,7 @@
 import ctypes
 import os
 import signal
+import socket
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -20,3 +21,4 @@ def _call(*words):
 vars(os).setdefault("memfd_create", lambda name: _checked(_libc.memfd_create(name.encode(), 1)))
 vars(os).setdefault("pidfd_open", lambda pid: _call(434, pid, 0))
 vars(signal).setdefault("pidfd_send_signal", lambda descriptor, number: _call(424, descriptor, number, 0, 0))
+vars(socket).setdefault("TCP_NOTSENT_LOWAT", 25)
