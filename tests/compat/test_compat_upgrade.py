@@ -1,17 +1,25 @@
-"""A cluster of a released version is upgraded node by node while clients write through all of them."""
+"""The last release is upgraded node by node under writers, and every release after a stop of all nodes."""
 
 import shutil
+import subprocess
 import sys
+from contextlib import contextmanager
+from functools import partial
 
 import pytest
 import trio
 
+from tests.support.cluster.commands import run
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.held_alters import HAS_TWO_PHASES
 from tests.support.mariadb import scratch_directory
 from tests.support.releases import RELEASED, source_of, version_of
 from tests.support.waiting import until
 from wolfscale import __version__
 from wolfscale.api.client import fetch_diagnosis
+from wolfscale.api.dashboard_models import Severity
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
 from wolfscale.demo.cluster import DemoCluster
@@ -22,8 +30,28 @@ from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
 
 pytestmark = pytest.mark.compat
 
-WITHOUT_TWO_PHASES = ("7ecdba3", "44db14c", "71020c6f", "c7305a32")
-"""While a member runs one of these releases, no ALTER may be logged in two phases."""
+BESIDE_THIS_CODE = RELEASED[-1:]
+"""Only the last release may run in one cluster with this code."""
+
+BEFORE_THE_STOP = (
+    "CREATE TABLE steps (id INT PRIMARY KEY)",
+    "CREATE TABLE large (id INT PRIMARY KEY)",
+    "ALTER TABLE large ADD content BLOB",
+    "CREATE USER veteran@'%' IDENTIFIED BY 'from before'",
+    "GRANT SELECT ON demo.large TO veteran@'%'",
+)
+LARGE = "INSERT INTO large SELECT seq, REPEAT(MD5(seq), 1900) FROM seq_1_to_100"
+"""These 6 MB take several fragments, some of which a release compresses if it can."""
+
+
+@contextmanager
+def running_release(commit, monkeypatch):
+    """Let the processes that start during the block run a release."""
+    with monkeypatch.context() as released:
+        released.setenv("PYTHONPATH", str(source_of(commit)))
+        asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
+        assert subprocess.check_output(asked).startswith(bytes(source_of(commit)))
+        yield released
 
 
 def write_and_read(port, number):
@@ -40,17 +68,21 @@ def alter(port, number):
         cursor.execute(f"ALTER TABLE steps ADD INDEX phased_{number} (id)")
 
 
-def check_diagnostics(port, cluster, commit):
-    """Check that an upgraded node lists the sessions, and reaches the servers, of nodes of any release."""
+def count_large_rows(port):
+    with connect(port, user="veteran", password="from before") as client, client.cursor() as cursor:
+        cursor.execute("SELECT COUNT(*) FROM large WHERE content = REPEAT(MD5(id), 1900)")
+        return cursor.fetchone()[0]
+
+
+def check_diagnostics(port, cluster):
+    """Check that an upgraded node lists the sessions, and reaches the servers, of nodes of both versions."""
     with connect(port) as client, client.cursor() as cursor:
         servers = set()
         for number in cluster.numbers:
             with connect(cluster.node(number).mysql_port) as other:
                 other.ping(reconnect=False)
                 cursor.execute("SHOW WOLFSCALE SESSIONS")
-                if (str(other.thread_id()), f"node-{number}") not in {(row[0], row[11]) for row in cursor}:
-                    assert commit == "7ecdba3", "only the first release cannot report its sessions"
-                    assert f"node-{number}" in client.show_warnings()[0][2]
+                assert (str(other.thread_id()), f"node-{number}") in {(row[0], row[11]) for row in cursor}
             cursor.execute(f"SELECT /* wolfscale_node = node-{number} */ @@socket")
             servers.add(cursor.fetchone())
         assert len(servers) == len(cluster.numbers)
@@ -70,7 +102,7 @@ async def wait_warning(cluster, number, is_wanted):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", BESIDE_THIS_CODE)
 async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     cluster = DemoCluster(ClusterPlan.with_free_ports(directory / "cluster"), access=admin_connection_info)
@@ -88,12 +120,7 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
         return await cluster.query(leader, "SELECT @@GLOBAL.binlog_alter_two_phase") == ((1,),)
 
     try:
-        with monkeypatch.context() as released:
-            released.setenv("PYTHONPATH", str(source_of(commit)))
-            asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
-            assert (await trio.run_process(asked, capture_stdout=True)).stdout.startswith(
-                bytes(source_of(commit))
-            )
+        with running_release(commit, monkeypatch):
             await cluster.start()
         await cluster.on_writable(
             [f"USE {DATABASE}", CREATE_TABLE, "CREATE TABLE steps (id INT PRIMARY KEY)"]
@@ -109,14 +136,10 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 assert await cluster.terminate(number) == 0
                 cluster.launch(number)
                 await try_every_node()
-                await trio.to_thread.run_sync(
-                    check_diagnostics, cluster.node(number).mysql_port, cluster, commit
-                )
+                await trio.to_thread.run_sync(check_diagnostics, cluster.node(number).mysql_port, cluster)
                 is_mixed = number != order[-1]
                 await wait_warning(cluster, number, is_mixed and version_of(commit) != __version__)
-                if is_mixed and commit in WITHOUT_TWO_PHASES:
-                    assert not await logs_two_phases()
-                elif HAS_TWO_PHASES:
+                if HAS_TWO_PHASES:
                     await until(logs_two_phases)
                 else:
                     assert not await logs_two_phases()
@@ -133,7 +156,7 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
 
 
 @pytest.mark.parametrize("old", [1, 2], ids=["released donor", "released recipient"])
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", BESIDE_THIS_CODE)
 async def test_clone_between_versions_is_complete(commit, old, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     plan = ClusterPlan.with_free_ports(directory / "cluster", nodes=2)
@@ -156,3 +179,50 @@ async def test_clone_between_versions_is_complete(commit, old, monkeypatch):
     finally:
         await cluster.stop()
     shutil.rmtree(directory)
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
+@pytest.mark.parametrize("commit", RELEASED)
+async def test_data_of_every_release_opens_without_a_clone(commit, is_killed, monkeypatch):
+    cluster = ClusterUnderTest()
+    try:
+        with running_release(commit, monkeypatch) as released:
+            # A forked node would run the code of this process.
+            released.setattr(cluster, "start_process", partial(DemoCluster.start_process, cluster))
+            await cluster.start()
+        leader = await cluster.wait_writable()
+        await run(cluster, leader, BEFORE_THE_STOP)
+        async with writers_running(cluster) as earlier:
+            # A member that is killed before it has checkpointed its DDL is rightly in doubt.
+            past_ddl = (await cluster.status_of(leader)).log.commit_index
+            for number in cluster.numbers:
+                await cluster.wait_checkpointed(number, past_ddl)
+            # A kill finds one replica behind, so that the new code must apply the release's fragments.
+            with await cluster.admin(cluster.followers(leader)[0]) as holder:
+                await trio.to_thread.run_sync(holder.query, "LOCK TABLES demo.large READ")
+                await run(cluster, leader, [LARGE])
+                await earlier.wait_acknowledged()
+                if is_killed:
+                    cluster.kill_together(cluster.numbers)
+            if not is_killed:
+                await cluster.terminate_together(cluster.numbers)
+
+        for number in cluster.numbers:
+            cluster.plant(number)
+            cluster.launch(number)
+        await assert_nothing_lost(cluster, earlier)
+        async with writers_running(cluster) as later:
+            for number in cluster.numbers:
+                port = cluster.node(number).mysql_port
+                assert await trio.to_thread.run_sync(count_large_rows, port) == 100
+                await trio.to_thread.run_sync(write_and_read, port, number)
+                await trio.to_thread.run_sync(alter, port, number)
+        await assert_nothing_lost(cluster, later)
+        await assert_identical(cluster)
+        for number in cluster.numbers:
+            diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+            assert [each.what for each in diagnosis.findings if each.severity is Severity.ERROR] == []
+            assert cluster.keeps_its_data(number), cluster.doubts(number)
+    finally:
+        await cluster.stop()
+    cluster.remove_files()
