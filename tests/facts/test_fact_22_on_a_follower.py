@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all
+from tests.facts.facts_on_a_cluster import FactCluster, error_of, run_all
+from tests.support.cluster.proxy import rows
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 
 pytestmark = pytest.mark.cluster

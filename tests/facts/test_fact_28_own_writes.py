@@ -7,8 +7,10 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.facts.facts_on_a_cluster import FactCluster, rows, run_all
+from tests.facts.facts_on_a_cluster import FactCluster, run_all
+from tests.support.cluster.proxy import rows
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
+from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
 
@@ -165,7 +167,7 @@ async def test_fact_28_rows_that_write_are_read_at_once_whatever_the_client_can(
 @pytest.fixture
 def cluster_address(cluster: FactCluster) -> Callable[[], tuple[str, int]]:
     follower = cluster.follower()
-    return lambda: cluster.address(follower)
+    return lambda: (LOOPBACK, cluster.nodes.node(follower).mysql_port)
 
 
 def test_fact_25_reads_on_a_follower_see_each_write_and_run_on_its_own_server(cluster: FactCluster) -> None:

@@ -6,7 +6,8 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.facts.facts_on_a_cluster import FactCluster, rows, run_all
+from tests.facts.facts_on_a_cluster import FactCluster, run_all
+from tests.support.cluster.proxy import rows
 from wolfscale.demo.accounts import PASSWORD
 
 pytestmark = pytest.mark.cluster

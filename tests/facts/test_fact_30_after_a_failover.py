@@ -6,9 +6,11 @@ from typing import Any
 
 import pymysql
 import pytest
+import trio
 
-from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all
+from tests.facts.facts_on_a_cluster import FactCluster, error_of, run_all
 from tests.support.cluster.held_write import WAITS_FOR_TABLE
+from tests.support.cluster.proxy import rows
 from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.cluster
@@ -43,8 +45,8 @@ def test_fact_21_and_30_prepared_transaction_and_sequence_survive_a_killed_leade
         lambda: _written_down(cluster, witness, "unlogged30") == 31, "the sequence's value on a follower"
     )
     rows(cluster.client(witness), "DROP SEQUENCE dropped30")
-    cluster.kill(old)
-    cluster.successor(old)
+    cluster.nodes.kill(old)
+    trio.run(cluster.nodes.wait_successor, old)
     # Had MariaDB's log been all that there is, this would be 1 again.
     assert rows(cluster.client(witness), "INSERT INTO parent30 VALUES () RETURNING id")[0][0] > 25
     # Sequence values of a cache that died are a gap, never a repeat.
@@ -55,7 +57,7 @@ def test_fact_21_and_30_prepared_transaction_and_sequence_survive_a_killed_leade
     assert [row[3] for row in rows(other, "XA RECOVER")] == [b"moved"]
     rows(other, "XA COMMIT 'moved'")
     assert rows(other, "SELECT id FROM t21") == [(1,)]
-    cluster.launch(old)
+    cluster.nodes.launch(old)
     cluster.settle()
     assert cluster.same_everywhere("SELECT id FROM demo.t21") == ((1,),)
     assert cluster.same_everywhere("XA RECOVER") == ()
@@ -93,15 +95,15 @@ def test_fact_26_and_27_leader_stopped_in_order_is_not_held_up_by_sessions(clust
     writer = threading.Thread(target=_write_when_possible, args=(cluster.client(follower), outcomes))
     writer.start()
     try:
-        assert cluster.terminate(old) < STEP_DOWN_LIMIT_SECONDS
-        cluster.successor(old)
+        assert trio.run(cluster.nodes.terminate, old, STEP_DOWN_LIMIT_SECONDS) == 0
+        trio.run(cluster.nodes.wait_successor, old)
     finally:
         writer.join(60)
     assert outcomes[0] == (0, "")
     # One transaction has ended with its node, and the other is replayed on the new leader.
     assert error_of(open_, "COMMIT")[0] != 0
     assert error_of(mighty, "COMMIT") == (0, "")
-    cluster.launch(old)
+    cluster.nodes.launch(old)
     cluster.settle()
     assert cluster.same_everywhere("SELECT id FROM demo.t26") == ((2,), (3,))
 
@@ -131,20 +133,21 @@ def test_fact_07_leader_stopped_with_waiting_commits_acknowledges_none(cluster: 
 
     writer = threading.Thread(target=insert)
     # A leader without a lease begins no statement, so this one must begin before the followers stop.
-    with cluster.session_on_server(old) as holder:
+    with trio.run(cluster.nodes.admin, old) as holder:
         rows(holder, "LOCK TABLES demo.t07 READ")
         writer.start()
         until_blocking(lambda: rows(holder, WAITS_FOR_TABLE))
-        cluster.pause(*followers)
+        for number in followers:
+            cluster.nodes.pause(number)
     try:
         _until_waiting(cluster, old)
-        cluster.terminate(old)
+        assert trio.run(cluster.nodes.terminate, old) == 0
     finally:
-        cluster.resume(*followers)
+        cluster.nodes.resume_all()
         writer.join(60)
     assert outcome
     assert outcome[0] != 0
-    cluster.launch(old)
+    cluster.nodes.launch(old)
     cluster.settle()
     # The followers may have had it in their sockets: then it is everywhere, else nowhere.
     cluster.same_everywhere("SELECT id FROM demo.t07")

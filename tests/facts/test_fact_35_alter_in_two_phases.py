@@ -4,7 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import error_of, rows, run_all
+from tests.facts.facts_on_a_cluster import error_of, run_all
+from tests.support.cluster.proxy import rows
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import until_blocking
 
