@@ -1,24 +1,22 @@
 """A cluster whose nodes have disks of their own, which can lose power; and what must hold of its data."""
 
-import shutil
 import signal
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import Any
 
 import trio
 
-from tests.faults.fault_workload import TABLES, Workload, connect_to
+from tests.faults.fault_workload import SCHEMA, Workload, connect_to
 from tests.support.cluster.logs import DOUBTS
-from tests.support.forked_nodes import ForkedCluster
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost
 from tests.support.loop_disk import LoopDisk
-from tests.support.single_server import scratch
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.comparison import compare_servers
-from wolfscale.demo.conditions import level, serving
-from wolfscale.demo.plan import ClusterPlan, Settings
+from wolfscale.demo.conditions import serving
+from wolfscale.demo.plan import Settings
 from wolfscale.demo.processes import send_signal
 
 SETTINGS: Settings = {
@@ -42,13 +40,13 @@ class DiskCluster:
         disks: by node number.
     """
 
-    def __init__(self, directory: Path, nodes: int, file_system: str) -> None:
-        plan = ClusterPlan.with_free_ports(directory, nodes, settings=SETTINGS)
-        self.cluster = ForkedCluster(plan)
+    def __init__(self, nodes: int, file_system: str) -> None:
+        self.cluster = ClusterUnderTest(nodes, settings=SETTINGS)
+        plan = self.cluster.plan
         self.disks: dict[int, LoopDisk] = {}
         for node in plan.nodes:
             self.disks[node.number] = LoopDisk(
-                directory / f"{node.name}.img", node.data_dir, size_mb=DISK_MB, file_system=file_system
+                plan.directory / f"{node.name}.img", node.data_dir, size_mb=DISK_MB, file_system=file_system
             )
 
     async def start(self) -> None:
@@ -68,7 +66,8 @@ class DiskCluster:
         cluster = self.cluster
         pids = [pid for number in numbers for pid in cluster.process_ids(number)]
         # Frozen first, so that nobody reacts to the disk's errors.
-        send_signal(pids, signal.SIGSTOP)
+        with cluster.pace.hurried():
+            send_signal(pids, signal.SIGSTOP)
         for number in numbers:
             self.disks[number].fail()
         for number in numbers:
@@ -82,15 +81,10 @@ class DiskCluster:
         for number in numbers:
             self.cluster.launch(number)
 
-    def client_of(self, number: int) -> Callable[[], Any]:
-        """Return how a client of the demo's account connects to one node's own MariaDB."""
-        data_dir = self.cluster.node(number).data_dir
-
-        def connect() -> Any:
-            socket_path, _, _ = admin_connection_info(data_dir)
-            return connect_to(socket_path, ACCOUNT, PASSWORD, DATABASE)
-
-        return connect
+    def client(self, number: int) -> Any:
+        """Connect to one node's own MariaDB with the demo's account; blocks."""
+        socket_path, _, _ = admin_connection_info(self.cluster.node(number).data_dir)
+        return connect_to(socket_path, ACCOUNT, PASSWORD, DATABASE)
 
     def clones(self) -> list[str]:
         """The lines of all nodes' logs that say that data had to be cloned, but for the members' first."""
@@ -108,35 +102,25 @@ class DiskCluster:
     async def check(self, workload: Workload) -> None:
         """Pause the writers, wait until all nodes are level, compare everything, go on."""
         cluster = self.cluster
-        await trio.to_thread.run_sync(workload.pause)
-        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
-        problems = []
-        for number in cluster.numbers:
-            rows = await cluster.query(number, "SELECT writer, number FROM demo.written")
-            keyless = await cluster.query(number, "SELECT writer, number FROM demo.keyless")
-            problems += [f"node-{number}: {text}" for text in workload.judge(rows, keyless)]
+        await workload.stop()
+        await assert_nothing_lost(cluster, workload)
         compared = await compare_servers(cluster, cluster.numbers)
-        assert compared.tables >= len(TABLES)
-        problems += compared.differences
-        assert not problems, "\n".join(problems)
+        assert compared.tables >= len(SCHEMA)
+        assert not compared.differences
         workload.resume()
 
 
 @asynccontextmanager
 async def disk_cluster(nodes: int = 3, file_system: str = "ext4") -> AsyncIterator[DiskCluster]:
     """A started cluster on disks of its own; nothing of it is left afterwards."""
-    directory = scratch("wsf-")
-    disks: DiskCluster | None = None
+    disks = DiskCluster(nodes, file_system)
     try:
-        disks = DiskCluster(directory, nodes, file_system)
         await disks.start()
         yield disks
     except BaseException:
-        if disks is not None:
-            for number in disks.cluster.numbers:
-                print(f"node-{number}:\n{disks.cluster.log_tail(number, LOG_LINES)}")
+        for number in disks.cluster.numbers:
+            print(f"node-{number}:\n{disks.cluster.log_tail(number, LOG_LINES)}")
         raise
     finally:
-        if disks is not None:
-            await disks.stop()
-        shutil.rmtree(directory, ignore_errors=True)
+        await disks.stop()
+        disks.cluster.remove_files()

@@ -17,6 +17,7 @@ import trio
 import trio.testing
 
 from tests.faults.fault_workload import connect_to
+from tests.support.cluster.pace import Pace
 from tests.support.contents import Contents, differences
 from tests.support.hold import HeldDatabase, LogView, SharedLog
 from tests.support.replication.groups import until_checkpointed
@@ -27,6 +28,7 @@ from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
+from wolfscale.demo.servers import Row, query_server
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.binlog_server.binlog_server import BinlogServer
@@ -315,6 +317,7 @@ class Rig:
     Attributes:
         log: shared by all.
         members: by number.
+        pace: that of a `Workload`.
         nursery: where members live.
         started: before that the first member keeps the leadership, even if another one is up sooner.
     """
@@ -323,6 +326,8 @@ class Rig:
         self.nursery = nursery
         self.started = False
         self.log = SharedLog()
+        self.numbers = tuple(numbers)
+        self.pace = Pace()
         self.members = {number: Member(self, number, directory / str(number)) for number in numbers}
 
     @property
@@ -397,6 +402,11 @@ class Rig:
         async with connection:
             for statement in statements:
                 await connection.query(statement)
+
+    async def run_on(self, number: int, statements: Sequence[str]) -> list[tuple[Row, ...]]:
+        """Run statements as the node's account on a member's server, and return their rows."""
+        access = self.members[number].database.socket_path, NODE_ACCOUNT.user, NODE_ACCOUNT.password
+        return await query_server(access, statements)
 
     async def differences(self) -> list[str]:
         """Compare everything that the servers hold, and see that all can be read; they must be level."""

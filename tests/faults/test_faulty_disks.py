@@ -25,7 +25,7 @@ async def test_full_and_dying_disks_cost_the_cluster_nothing_but_the_node() -> N
     async with disk_cluster() as disks:
         await disks.cluster.on_writable(SCHEMA)
         # A node notices a full disk only when its writes have used up what its files have in reserve.
-        with Workload([disks.client_of(n) for n in disks.cluster.numbers], paced=False) as workload:
+        async with Workload(disks.cluster, disks.client, flat_out=True) as workload:
             await _fill(disks, workload, await _follower(disks))
             await _fill(disks, workload, await disks.cluster.wait_writable())
             await _let_die(disks, workload, await _follower(disks))
@@ -76,7 +76,7 @@ async def _writes_through(disks: DiskCluster, number: int) -> None:
     """A client of the node whose disk is full hears of its commits: others hold them."""
     # By its whole key: a scan would lock the workload's rows too, and could end in a deadlock.
     delete = "DELETE FROM demo.written WHERE writer = 0 AND number = 0"
-    await _through(disks, number, "INSERT INTO demo.written VALUES (0, 0)", delete)
+    await _through(disks, number, "INSERT INTO demo.written (writer, number, note) VALUES (0, 0, '')", delete)
 
 
 async def _through(disks: DiskCluster, number: int, *statements: str) -> None:
@@ -124,5 +124,4 @@ async def _says(disks: DiskCluster, number: int, what: str, advice: str) -> None
 async def _goes_on(disks: DiskCluster, workload: Workload, *, without: int) -> None:
     """Wait until the cluster has acknowledged more, and somebody else takes writes."""
     await disks.cluster.wait_writable(other_than=without)
-    before = len(workload.acknowledged)
-    await until(lambda: len(workload.acknowledged) >= before + PROGRESS)
+    await workload.wait_acknowledged(PROGRESS)

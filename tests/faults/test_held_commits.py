@@ -7,6 +7,7 @@ import trio
 
 from tests.faults.fault_rig import Rig, running_rig
 from tests.faults.fault_workload import SCHEMA, Workload
+from tests.support.cluster.writing import written_wholly
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
@@ -26,8 +27,7 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
         await rig.on_leader(*SCHEMA)
         # A primary that dies within moments of DDL is cloned, which is not what is tried here.
         await rig.settled()
-        servers = [member.client for member in rig.members.values()]
-        with Workload(servers, writers=6, seed=chance.random()) as workload:
+        async with Workload(rig, lambda number: rig.members[number].client(), 6) as workload:
             for stage in stages[:CYCLES]:
                 await _cycle(rig, workload, stage, chance)
                 await _check(rig, workload)
@@ -36,14 +36,13 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
 
 
 async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Random) -> None:
-    before = len(workload.acknowledged)
-    workload.hurry()
-    await rig.until(lambda: len(workload.acknowledged) >= before + WRITES)
-    await trio.sleep(chance.uniform(0, 0.3))
-    old = await rig.writable()
-    rig.log.hold(stage)
-    await until(old.database.waiting_commits)
-    await trio.sleep(chance.uniform(0, 0.1))
+    with rig.pace.hurried():
+        await workload.wait_acknowledged(WRITES)
+        await trio.sleep(chance.uniform(0, 0.3))
+        old = await rig.writable()
+        rig.log.hold(stage)
+        await until(old.database.waiting_commits)
+        await trio.sleep(chance.uniform(0, 0.1))
     node_too = chance.random() < 0.7
     if node_too:
         old.kill()
@@ -62,19 +61,9 @@ async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Rand
 
 
 async def _check(rig: Rig, workload: Workload) -> None:
-    await trio.to_thread.run_sync(workload.pause)
+    await workload.stop()
     await rig.level()
-    problems = await rig.differences()
-    for member in rig.members.values():
-        async with await member.database.connect() as connection:
-            rows = (await connection.query("SELECT writer, number FROM demo.written")).rows
-            keyless = (await connection.query("SELECT writer, number FROM demo.keyless")).rows
-        problems += [
-            f"{member.name}: {text}"
-            for text in workload.judge(
-                [(int(a or 0), int(b or 0)) for a, b in rows],
-                [(int(a or 0), int(b or 0)) for a, b in keyless],
-            )
-        ]
-    assert not problems, problems
+    assert await rig.differences() == []
+    for number in rig.numbers:
+        assert not workload.record.acknowledged - await written_wholly(rig, number, workload)
     workload.resume()

@@ -10,8 +10,7 @@ import trio
 
 from tests.faults import fault_backlog
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
-from tests.faults.fault_rig import LIMIT_SECONDS
-from tests.faults.fault_workload import BURST, SCHEMA, Workload
+from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support import held_alters
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
@@ -34,7 +33,7 @@ async def test_power_cuts_of_leader_and_follower_under_load_lose_nothing() -> No
     chance = chance_from(SEED)
     async with disk_cluster() as disks:
         await disks.cluster.on_writable(SCHEMA)
-        with Workload([disks.client_of(n) for n in disks.cluster.numbers], seed=chance.random()) as workload:
+        async with Workload(disks.cluster, disks.client) as workload:
             for _ in range(CUTS):
                 await _cut_leader(disks, workload, chance)
                 await _cut_follower(disks, workload, chance)
@@ -79,7 +78,7 @@ async def test_power_cuts_of_a_follower_that_applies_in_parallel_lose_nothing() 
     async with disk_cluster() as disks:
         cluster = disks.cluster
         await cluster.on_writable([*SCHEMA, *fault_backlog.SCHEMA, SEARCHED])
-        with Workload([disks.client_of(n) for n in cluster.numbers], seed=chance.random()) as workload:
+        async with Workload(disks.cluster, disks.client) as workload:
             for turn in range(CUTS):
                 leader = await cluster.wait_writable()
                 follower = chance.choice([number for number in cluster.numbers if number != leader])
@@ -96,17 +95,17 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
     chance = chance_from(SEED)
     async with disk_cluster() as disks:
         await disks.cluster.on_writable(SCHEMA)
-        with Workload([disks.client_of(n) for n in disks.cluster.numbers], seed=chance.random()) as workload:
+        async with Workload(disks.cluster, disks.client) as workload:
             for turn in range(2 if CHAOS else 1):
                 leader = await disks.cluster.wait_writable()
-                workload.hurry()
                 began, cut = threading.Event(), threading.Event()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began, cut)
-                    await until(began.is_set)
-                    await trio.sleep(chance.uniform(0.5, 1.0))
-                    cut.set()
-                    await disks.cut_power(*disks.cluster.numbers)
+                    with disks.cluster.pace.hurried():
+                        nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began, cut)
+                        await until(began.is_set)
+                        await trio.sleep(chance.uniform(0.5, 1.0))
+                        cut.set()
+                        await disks.cut_power(*disks.cluster.numbers)
                 await disks.restore_power(*disks.cluster.numbers)
                 await disks.all_serve()
                 await disks.check(workload)
@@ -207,6 +206,4 @@ async def _while_written(workload: Workload, chance: random.Random) -> None:
     """Come to a moment in the middle of the writers' work."""
     # The servers flush and checkpoint once a second, and the cut is to meet any phase of that.
     await trio.sleep(chance.uniform(0, 1.5))
-    wanted = len(workload.acknowledged) + WRITES + chance.randrange(BURST // 4)
-    workload.hurry()
-    await until(lambda: len(workload.acknowledged) >= wanted, seconds=LIMIT_SECONDS)
+    await workload.wait_acknowledged(WRITES + chance.randrange(50))

@@ -3,7 +3,7 @@
 import itertools
 import threading
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -28,8 +28,6 @@ TABLES = (
     "ON DELETE CASCADE ON UPDATE CASCADE)",
     "CREATE TABLE IF NOT EXISTS demo.totals (writer INT PRIMARY KEY, transactions INT NOT NULL)",
 )
-TRANSACTION_EVERY = 4
-"""Each so-many-th write is a transaction over all tables; the others are single rows."""
 
 
 @dataclass(slots=True)
@@ -57,6 +55,8 @@ class Writers:
     They keep the cluster's pace unless `flat_out` is set, and hurry for as many writes as a test waits for.
     """
 
+    transaction_every = 4
+    """Each so-many-th write is a transaction over all tables; the others are single rows."""
     _next_writer = itertools.count(1)
 
     def __init__(self, cluster: ClusterUnderTest, count: int = 4, *, flat_out: bool = False) -> None:
@@ -64,16 +64,14 @@ class Writers:
         self._cluster = cluster
         self._flat_out = flat_out
         self._stop = threading.Event()
-        self._numbers = [next(self._next_writer) for _ in range(count)]
-        self._threads = [
-            threading.Thread(target=self._write_until_stopped, args=(writer,), daemon=True)
-            for writer in self._numbers
-        ]
+        self._numbers = {next(self._next_writer): itertools.count(1) for _ in range(count)}
+        """The numbers of each writer's next writes."""
+        self._threads = self._writing_threads()
 
     @property
     def writers(self) -> list[int]:
         """The numbers of these writers, which no other writer of the process has."""
-        return self._numbers
+        return list(self._numbers)
 
     def start(self) -> None:
         """Begin to write."""
@@ -84,6 +82,12 @@ class Writers:
         """End after the write that is under way; returns when all have ended."""
         self._stop.set()
         await until(lambda: not any(thread.is_alive() for thread in self._threads), "the writers to end")
+
+    def resume(self) -> None:
+        """Write again after `stop`, into the same record."""
+        self._stop.clear()
+        self._threads = self._writing_threads()
+        self.start()
 
     async def wait_acknowledged(self, more: int = 100) -> None:
         """Wait until so many more writes are acknowledged."""
@@ -103,28 +107,53 @@ class Writers:
         turn = writer % len(nodes)
         return nodes[turn:] + nodes[:turn]
 
+    def _connect(self, node: int) -> Client:
+        return self._cluster.clients.connect(node)
+
+    def _statements(self, writer: int, number: int) -> list[str]:
+        insert = f"INSERT INTO written (writer, number, note) VALUES ({writer}, {number}, '{{}} {number}')"
+        if number % self.transaction_every:
+            return [insert.format("write")]
+        return [
+            "BEGIN",
+            insert.format("transaction"),
+            f"INSERT INTO keyless VALUES ({writer}, {number}, REPEAT('x', 100))",
+            f"INSERT INTO parents VALUES ({writer}, {number})",
+            f"INSERT INTO children VALUES ({writer}, {number}, 1), ({writer}, {number}, 2)",
+            f"DELETE FROM parents WHERE writer = {writer} AND number < {number - 40}",
+            f"INSERT INTO totals VALUES ({writer}, 1) "
+            "ON DUPLICATE KEY UPDATE transactions = transactions + 1",
+            "COMMIT",
+        ]
+
+    def _writing_threads(self) -> list[threading.Thread]:
+        return [
+            threading.Thread(target=self._write_until_stopped, args=(writer,), daemon=True)
+            for writer in self._numbers
+        ]
+
     def _write_until_stopped(self, writer: int) -> None:
-        numbers = itertools.count(1)
         for node in itertools.cycle(self.nodes_of(writer)):
             if self._stop.is_set():
                 return
             try:
-                connection = self._cluster.clients.connect(node)
+                connection = self._connect(node)
             except (pymysql.err.MySQLError, OSError) as error:
                 self._count(error)
                 self._stop.wait(POLL_SECONDS)
                 continue
             try:
-                self._write_through(connection, writer, numbers)
+                self._write_through(connection, writer)
             finally:
                 # PyMySQL's close() raises on a connection that is gone already.
                 connection._force_close()  # type: ignore[attr-defined]
 
-    def _write_through(self, connection: Client, writer: int, numbers: Iterator[int]) -> None:
+    def _write_through(self, connection: Client, writer: int) -> None:
         while not self._stop.is_set():
-            key = (writer, next(numbers))
+            key = (writer, next(self._numbers[writer]))
             try:
-                _write(connection, key)
+                for statement in self._statements(*key):
+                    connection.query(statement)
             except pymysql.err.MySQLError as error:
                 self.record.unknown.add(key)
                 self.record.failures[key] = error.args[0]
@@ -138,26 +167,6 @@ class Writers:
 
     def _count(self, error: Exception) -> None:
         self.record.errors[" ".join(str(part) for part in error.args)[:200]] += 1
-
-
-def _write(connection: Client, key: WriteKey) -> None:
-    writer, number = key
-    with connection.cursor() as cursor:
-        insert = "INSERT INTO written (writer, number, note) VALUES (%s, %s, %s)"
-        if number % TRANSACTION_EVERY:
-            cursor.execute(insert, (*key, f"write {number}"))
-            return
-        cursor.execute("BEGIN")
-        cursor.execute(insert, (*key, f"transaction {number}"))
-        cursor.execute("INSERT INTO keyless VALUES (%s, %s, REPEAT('x', 100))", key)
-        cursor.execute("INSERT INTO parents VALUES (%s, %s)", key)
-        cursor.execute("INSERT INTO children VALUES (%s, %s, 1), (%s, %s, 2)", (*key, *key))
-        cursor.execute("DELETE FROM parents WHERE writer = %s AND number < %s", (writer, number - 40))
-        cursor.execute(
-            "INSERT INTO totals VALUES (%s, 1) ON DUPLICATE KEY UPDATE transactions = transactions + 1",
-            (writer,),
-        )
-        cursor.execute("COMMIT")
 
 
 @asynccontextmanager
@@ -190,7 +199,7 @@ async def written_wholly(cluster: ClusterUnderTest, number: int, writers: Writer
     present = {(row[0], row[1]) for row in written}
     invented = present - writers.record.acknowledged - writers.record.unknown
     assert not invented, f"node-{number} has {len(invented)} rows nobody sent: {sorted(invented)[:5]}"
-    transactions = Counter(key for key in present if key[1] % TRANSACTION_EVERY == 0)
+    transactions = Counter(key for key in present if key[1] % writers.transaction_every == 0)
     assert Counter((row[0], row[1]) for row in keyless) == transactions, f"node-{number}: half transactions"
     assert dict(totals) == Counter(writer for writer, _ in transactions), f"node-{number}: totals differ"
     return present
