@@ -17,9 +17,6 @@ DOUBTS = (
     "this MariaDB's data is in doubt",
     "this replica's rows conflict with a replicated change, and are repaired from the log",
     "this replica skipped a change that it cannot apply, so its data may differ: see `wolfscale status`",
-    # Releases up to 0.6.0 log the last two in these words.
-    "rows do not fit, and are repaired from the log",
-    "a change is left out",
 )
 """Each of these events may be followed by a repair that hides what went wrong."""
 
