@@ -36,7 +36,7 @@ class _InDoubt(WolfScaleError):
 
 
 class NameLookup:
-    """This class responds to the call `replica_safe_names`.
+    """This class responds to the call `plain_names`.
 
     Args:
         query: runs a statement on the node's MariaDB, with the node's account.
