@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import hashlib
 import itertools
 import ssl
 from pathlib import Path
@@ -46,6 +47,12 @@ async def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext) -> str | N
 async def test_two_processes_with_one_secret_trust_each_other_over_tls_1_3() -> None:
     near, far = (Credentials.from_secret(b"one secret for both", name) for name in ("node-1", "node-2"))
     assert await shake_hands(near.client, far.server) == "TLSv1.3"
+
+
+def test_ca_of_a_secret_has_the_bytes_that_release_0_7_made() -> None:
+    [authority] = Credentials.from_secret(b"one secret", "node-1").server.get_ca_certs(binary_form=True)
+    digest = hashlib.sha256(authority).hexdigest()
+    assert digest == "623fde1bc60c42a211d9982c1aa4213c93bd07012272c63588e481fce54af180"
 
 
 async def test_other_secrets_are_refused_by_both_sides() -> None:

@@ -1,5 +1,6 @@
 """Certificates that the cluster makes for its clients."""
 
+import hashlib
 import ssl
 from pathlib import Path
 
@@ -44,6 +45,13 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> No
             return
         ends = waiting
     raise AssertionError("the handshake did not end")
+
+
+def test_certificates_of_a_secret_have_the_bytes_that_release_0_7_made() -> None:
+    assert [hashlib.sha256(pem).hexdigest() for pem in (made().authority_pem, made().chain_pem)] == [
+        "63d865cdd01ce417cdbce9bb1c66c5ba1981f6bacbe494a40c2804eb5b023e1e",
+        "25722eb6fc26d263e2ed258cbb51078c0f6999b8f4671a450e8fe693a17e4a0e",
+    ]
 
 
 def test_certificate_is_the_same_after_a_restart_and_another_for_another_node_or_cluster() -> None:

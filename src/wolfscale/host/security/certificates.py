@@ -25,10 +25,11 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.security.authority import Authority, Key, private_pem
 from wolfscale.host.security.expiry import Loaded, described
 from wolfscale.host.security.handshakes import ANY_TIME, in_memory, load_chain, shake_hands, why_unusable
 from wolfscale.host.security.keys import derived_key
@@ -39,9 +40,6 @@ log = logs.logger("wolfscale.app.client_tls")
 AUTHORITY_FILE = "tls-authority.pem"
 """This file in a node's data directory holds the CA that clients must trust; it is the same on every node."""
 
-# As in `wolfscale.node.peers.tls`: a wrong clock must lock nobody out. Some systems refuse certificates that
-# are valid for long only when they begin after 2019.
-_NOT_BEFORE = datetime.datetime(2000, 1, 1)
 _NOT_AFTER = datetime.datetime(9999, 12, 31, 23, 59, 59)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _DNS_NAME = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*")
@@ -97,22 +95,16 @@ class ServerCertificate:
             previous: the secret that is being replaced. Its CA issues the certificate, since some clients do
                 not know the next one yet.
         """
-        ca_key = _ca_key(previous or secret)
-        authority = _ca_certificate(ca_key)
-        authority_pem = authority.public_bytes(serialization.Encoding.PEM)
-        next_pem = (
-            _ca_certificate(_ca_key(secret)).public_bytes(serialization.Encoding.PEM) if previous else b""
-        )
+        authority = _authority(previous or secret)
+        authority_pem = _ca_pem(authority)
+        next_pem = _ca_pem(_authority(secret)) if previous else b""
         wanted = tuple(dict.fromkeys(name.lower().rstrip(".") for name in names))
         usable = [(name, general) for name in wanted if (general := _general_name(name)) is not None]
         purpose = "\0".join(("wolfscale node certificate", node))
         key = _key(derived_key(previous or secret, purpose))
-        certificate = _leaf(key, ca_key, authority, node, [general for _, general in usable])
-        private = key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
+        certificate = _leaf(key, authority, node, [general for _, general in usable])
         return cls(
-            private + certificate.public_bytes(serialization.Encoding.PEM),
+            private_pem(key) + certificate.public_bytes(serialization.Encoding.PEM),
             authority_pem,
             authority_pem + next_pem,
             tuple(name for name, _ in usable),
@@ -223,8 +215,9 @@ def _server_context() -> ssl.SSLContext:
     return context
 
 
-def _ca_key(secret: bytes) -> ec.EllipticCurvePrivateKey:
-    return _key(derived_key(secret, "wolfscale client authority"))
+def _authority(secret: bytes) -> Authority:
+    key = _key(derived_key(secret, "wolfscale client authority"))
+    return Authority(name="WolfScale cluster, for clients", key=key, not_after=_NOT_AFTER, signs_crls=True)
 
 
 def _key(seed: bytes) -> ec.EllipticCurvePrivateKey:
@@ -232,61 +225,21 @@ def _key(seed: bytes) -> ec.EllipticCurvePrivateKey:
     return ec.derive_private_key(int.from_bytes(seed) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 
-def _common_name(text: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
+def _ca_pem(authority: Authority) -> bytes:
+    certificate = authority.issue(authority.key, _serial(authority.key, b"authority"))
+    return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
-    name = _common_name("WolfScale cluster, for clients")
-    return (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
-        .public_key(key.public_key())
-        .serial_number(_serial(key, b"authority"))
-        .not_valid_before(_NOT_BEFORE)
-        .not_valid_after(_NOT_AFTER)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_key_usage(authority=True), critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .sign(key, hashes.SHA256(), ecdsa_deterministic=True)
-    )
-
-
-def _leaf(
-    key: ec.EllipticCurvePrivateKey,
-    ca_key: ec.EllipticCurvePrivateKey,
-    authority: x509.Certificate,
-    node: str,
-    names: list[x509.GeneralName],
-) -> x509.Certificate:
-    issuer = ca_key.public_key()
+def _leaf(key: Key, authority: Authority, node: str, names: list[x509.GeneralName]) -> x509.Certificate:
+    usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
     # RFC 5280 forbids the extension without a name.
-    alternative = x509.SubjectAlternativeName(names) if names else None
+    alternative = [x509.SubjectAlternativeName(names)] if names else []
     # Two certificates of one issuer must not share a serial number, and a certificate changes with its names.
-    serial = _serial(key, alternative.public_bytes() if alternative else b"")
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(_common_name(node))
-        .issuer_name(authority.subject)
-        .public_key(key.public_key())
-        .serial_number(serial)
-        .not_valid_before(_NOT_BEFORE)
-        .not_valid_after(_NOT_AFTER)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_key_usage(authority=False), critical=True)
-        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-    )
-    if alternative:
-        builder = builder.add_extension(alternative, critical=False)
-    return (
-        builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
-        .sign(ca_key, hashes.SHA256(), ecdsa_deterministic=True)
-    )
+    serial = _serial(key, b"".join(each.public_bytes() for each in alternative))
+    return authority.issue(key, serial, usage, *alternative, node=node)
 
 
-def _serial(key: ec.EllipticCurvePrivateKey, content: bytes) -> int:
+def _serial(key: Key, content: bytes) -> int:
     public = key.public_key().public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     )
@@ -299,17 +252,3 @@ def _general_name(name: str) -> x509.GeneralName | None:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
         return x509.DNSName(name) if len(name) <= 253 and _DNS_NAME.fullmatch(name) else None
-
-
-def _key_usage(*, authority: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=not authority,
-        key_cert_sign=authority,
-        crl_sign=authority,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )

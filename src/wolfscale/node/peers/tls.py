@@ -26,9 +26,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from wolfscale.common import logs
+from wolfscale.host.security.authority import Authority, private_pem
 from wolfscale.host.security.expiry import Loaded, described
 from wolfscale.host.security.handshakes import ANY_TIME, in_memory, load_chain, shake_hands, why_unusable
 from wolfscale.host.security.watched_files import WatchedFiles
@@ -39,7 +40,6 @@ log = logs.logger("wolfscale.node.tls")
 HOSTNAME = "node.wolfscale.internal"
 """Every node's certificate carries this name, since it authenticates cluster membership, not an address."""
 
-_NOT_BEFORE = datetime.datetime(2000, 1, 1)
 _NOT_AFTER = datetime.datetime(9999, 12, 31)
 _SALT = b"wolfscale peer authority 1"
 
@@ -104,18 +104,18 @@ class Credentials:
             name: the certificate's common name, by which status names a peer that needs the previous secret.
             previous: the secret that is being replaced; a peer then needs only one of the two.
         """
-        ca_key, key = _ca_key(secret), Ed25519PrivateKey.generate()
-        trusted = [_ca_certificate(ca_key, ca_key)]
-        chain = [_node_certificate(key, ca_key, trusted[0], name)]
+        authority, key = _authority(secret), Ed25519PrivateKey.generate()
+        usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH])
+        hostname = x509.SubjectAlternativeName([x509.DNSName(HOSTNAME)])
+        trusted = [authority.issue(authority.key, serial=1)]
+        chain = [authority.issue(key, x509.random_serial_number(), usage, hostname, node=name)]
         previous_ca = b""
         if previous is not None:
-            trusted.append(_ca_certificate(_ca_key(previous), _ca_key(previous)))
-            chain.append(_ca_certificate(ca_key, _ca_key(previous)))
+            replaced = _authority(previous)
+            trusted.append(replaced.issue(replaced.key, serial=1))
+            chain.append(replaced.issue(authority.key, x509.random_serial_number()))
             previous_ca = trusted[-1].public_bytes(serialization.Encoding.DER)
-        private = key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
-        return cls(_contexts(_pem(chain), private, _pem(trusted)), previous_ca=previous_ca)
+        return cls(_contexts(_pem(chain), private_pem(key), _pem(trusted)), previous_ca=previous_ca)
 
     @classmethod
     def from_files(cls, files: CertificateFiles) -> Credentials:
@@ -187,66 +187,11 @@ def _pem(certificates: Iterable[x509.Certificate]) -> bytes:
 
 
 @functools.lru_cache(maxsize=4)
-def _ca_key(secret: bytes) -> Ed25519PrivateKey:
+def _authority(secret: bytes) -> Authority:
     stretched = hashlib.scrypt(secret, salt=_SALT, n=2**14, r=8, p=1, dklen=32)
     seed = HKDF(algorithm=hashes.SHA256(), length=32, salt=_SALT, info=b"ed25519").derive(stretched)
-    return Ed25519PrivateKey.from_private_bytes(seed)
-
-
-def _ca_certificate(key: Ed25519PrivateKey, signer: Ed25519PrivateKey) -> x509.Certificate:
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "WolfScale cluster")])
-    return (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(_NOT_BEFORE)
-        .not_valid_after(_NOT_AFTER)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_key_usage(authority=True), critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False
-        )
-        .sign(signer, None)
-    )
-
-
-def _node_certificate(
-    key: Ed25519PrivateKey, ca_key: Ed25519PrivateKey, authority: x509.Certificate, name: str
-) -> x509.Certificate:
-    issuer = ca_key.public_key()
-    usages = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
-    return (
-        x509.CertificateBuilder()
-        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])]))
-        .issuer_name(authority.subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(_NOT_BEFORE)
-        .not_valid_after(_NOT_AFTER)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_key_usage(authority=False), critical=True)
-        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(HOSTNAME)]), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
-        .sign(ca_key, None)
-    )
-
-
-def _key_usage(*, authority: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=not authority,
-        key_cert_sign=authority,
-        crl_sign=False,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
+    key = Ed25519PrivateKey.from_private_bytes(seed)
+    return Authority(name="WolfScale cluster", key=key, not_after=_NOT_AFTER, signs_crls=False)
 
 
 def _contexts(chain: bytes, key: bytes, trusted: bytes) -> _Contexts:
