@@ -26,6 +26,7 @@ from wolfscale.cli.common.endpoint import (
 )
 from wolfscale.cli.common.exits import is_interrupt
 from wolfscale.cli.common.tables import wide_console
+from wolfscale.cli.common.transfer import printable
 from wolfscale.common.reports.statements import MAX_ROWS, StatementOrder, StatementReport, StatementRow
 
 _REFRESH_SECONDS = 1.0
@@ -106,10 +107,5 @@ def _statement(row: StatementRow, *, brief: bool) -> Text:
         text = f"{text[:half]} ... {text[-half:]}"
     details = [row.schema, row.listed(row.ran_on), "" if brief else row.listed(row.because)]
     running = f"{row.running} running, for up to {row.running_seconds:.1f} s\n" if row.running else ""
-    below = _printable(" | ".join(filter(None, details)))
-    return Text.assemble(_printable(text), "\n", (running, "yellow"), (below, "dim"))
-
-
-def _printable(text: str) -> str:
-    """Escape control characters, which a quoted identifier may hold and a terminal would obey."""
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
+    below = printable(" | ".join(filter(None, details)))
+    return Text.assemble(printable(text), "\n", (running, "yellow"), (below, "dim"))
