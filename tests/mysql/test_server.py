@@ -15,7 +15,6 @@ from tests.mysql.sample_streams import make_contexts
 from tests.support.login_server import SERVER_CAPABILITIES, LoggedIn, accept_login
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.commands import Query, Simple, parse_command
 from wolfscale.mysql.constants import Capability, ColumnType, Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
@@ -74,12 +73,12 @@ class SmallServer:
                 )
                 self.clients.append(client)
                 while True:
-                    command = parse_command(await packets.read(), client.capabilities)
-                    if isinstance(command, Query):
-                        for payload in respond(command.sql, client.capabilities):
+                    command = await packets.read()
+                    if command[0] == Command.QUERY:
+                        for payload in respond(command[1:], client.capabilities):
                             packets.queue(payload)
                         await packets.flush()
-                    elif command == Simple(Command.QUIT):
+                    elif command[0] == Command.QUIT:
                         return
                     else:
                         await packets.write(build_ok(Ok(), client.capabilities))

@@ -8,7 +8,6 @@ import struct
 from dataclasses import dataclass
 from typing import ClassVar
 
-from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import RemoteProtocolError
 
@@ -37,7 +36,7 @@ class StatementExecute:
     Attributes:
         flags: the cursor type: 0 for none, 1 for read-only.
         iterations: the iteration count, always 1.
-        parameters: the rest of the packet; see `split_parameters`.
+        parameters: the rest of the packet, with the NULL bitmap, the types and the values.
     """
 
     statement_id: int
@@ -51,56 +50,6 @@ class StatementExecute:
         head = struct.pack("<BIBI", self.command, self.statement_id, self.flags, self.iterations)
         return head + self.parameters
 
-    def split_parameters(self, count: int) -> BoundParameters:
-        """Split the parameter block into NULL bitmap, types and values, given `count` parameters.
-
-        Raises:
-            RemoteProtocolError: the packet is too short for `count` parameters.
-        """
-        if not count:
-            return BoundParameters()
-        buffer = PacketBuffer(self.parameters)
-        nulls = buffer.take((count + 7) // 8)
-        types = buffer.take(2 * count) if buffer.uint8() == 1 else None
-        return BoundParameters(nulls=nulls, types=types, values=buffer.rest())
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BoundParameters:
-    """The parameter block of COM_STMT_EXECUTE consists of a NULL bitmap, types and values.
-
-    Attributes:
-        nulls: the bitmap of NULLs.
-        types: two bytes for each parameter (type, 0x80 = unsigned); None when the client relies on the types
-            of an earlier execution. They must be sent again if the statement moves to another connection.
-        values: the values that are neither NULL nor were sent as long data.
-    """
-
-    nulls: bytes = b""
-    types: bytes | None = None
-    values: bytes = b""
-
-    def build(self) -> bytes:
-        """Build the parameter block that follows the fixed header of COM_STMT_EXECUTE."""
-        if not self.nulls:
-            return b""
-        bound = b"\0" if self.types is None else b"\1" + self.types
-        return self.nulls + bound + self.values
-
-
-@dataclass(frozen=True, slots=True)
-class StatementSendLongData:
-    """COM_STMT_SEND_LONG_DATA sends a piece of a parameter's value, and has no response."""
-
-    statement_id: int
-    parameter: int
-    data: bytes
-    command: ClassVar[Command] = Command.STMT_SEND_LONG_DATA
-
-    def build(self) -> bytes:
-        """Build the COM_STMT_SEND_LONG_DATA payload."""
-        return struct.pack("<BIH", self.command, self.statement_id, self.parameter) + self.data
-
 
 @dataclass(frozen=True, slots=True)
 class StatementClose:
@@ -112,31 +61,6 @@ class StatementClose:
     def build(self) -> bytes:
         """Build the COM_STMT_CLOSE payload."""
         return struct.pack("<BI", self.command, self.statement_id)
-
-
-@dataclass(frozen=True, slots=True)
-class StatementReset:
-    """COM_STMT_RESET drops a prepared statement's long data and cursor."""
-
-    statement_id: int
-    command: ClassVar[Command] = Command.STMT_RESET
-
-    def build(self) -> bytes:
-        """Build the COM_STMT_RESET payload."""
-        return struct.pack("<BI", self.command, self.statement_id)
-
-
-@dataclass(frozen=True, slots=True)
-class StatementFetch:
-    """COM_STMT_FETCH fetches rows from a cursor."""
-
-    statement_id: int
-    rows: int
-    command: ClassVar[Command] = Command.STMT_FETCH
-
-    def build(self) -> bytes:
-        """Build the COM_STMT_FETCH payload."""
-        return struct.pack("<BII", self.command, self.statement_id, self.rows)
 
 
 @dataclass(frozen=True, slots=True)

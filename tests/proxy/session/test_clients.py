@@ -20,6 +20,7 @@ from wolfscale.proxy.session import commands
 
 pytestmark = pytest.mark.mariadb
 both_roles = pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
+REFRESH_TABLES, REFRESH_STATUS, REFRESH_THREADS = 0x04, 0x10, 0x20
 
 
 def _command_line(port: int, *arguments: str, text: str = "") -> str:
@@ -353,8 +354,8 @@ async def test_refresh_is_what_flush_is_and_never_a_reset(servers: Pair, capabil
     async with cluster(servers) as proxy:
         async with raw_client(proxy, capabilities) as client:
             for bits in (
-                commands.STATUS,
-                commands.TABLES | commands.HOSTS | commands.THREADS,
+                REFRESH_STATUS,
+                REFRESH_TABLES | commands.HOSTS | REFRESH_THREADS,
                 commands.GRANT,
                 0,
             ):
@@ -369,7 +370,7 @@ async def test_refresh_is_what_flush_is_and_never_a_reset(servers: Pair, capabil
             servers.catch_up()
             assert servers.replica.execute("SELECT @@gtid_slave_pos") > before
         async with raw_client(proxy, capabilities, user="nopassword", password="") as client:
-            for bits in (commands.TABLES, commands.GRANT):
+            for bits in (REFRESH_TABLES, commands.GRANT):
                 (error,) = await client.command(bytes((Command.REFRESH, bits)))
                 assert parse_error(error).errno == 1227
 

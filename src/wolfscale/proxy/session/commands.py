@@ -10,7 +10,7 @@ from functools import partial
 
 from wolfscale.mysql.auth import AUTH_RESPONSE_BYTES
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.commands import ChangeUser, parse_command
+from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -49,11 +49,7 @@ _FLUSHING = Statement(kind=Kind.OTHER, reason="flushes the leader's caches or lo
 _DEBUG = Statement(kind=Kind.OTHER, reason="writes debugging information to the leader's error log")
 _PLAIN_NAME = re.compile(rb"\w{1,64}")
 GRANT = 0x01
-LOG = 0x02
-TABLES = 0x04
 HOSTS = 0x08
-STATUS = 0x10
-THREADS = 0x20
 SLAVE = 0x40
 MASTER = 0x80
 
@@ -186,8 +182,8 @@ class Commands:
         """Record a refused COM_CHANGE_USER as a login of the user that it names."""
         credentials, user = self._connections.credentials, ""
         with suppress(RemoteProtocolError):
-            if isinstance(command := parse_command(payload, self._capabilities), ChangeUser):
-                user = credentials.response.text(user_and_node(command.user)[0])
+            command = ChangeUser.parse(payload, self._capabilities)
+            user = credentials.response.text(user_and_node(command.user)[0])
         audit_trail.login_refused(user, credentials.proxy_header, errno, before=self._connections.user_name)
 
     async def _send_ok(self) -> None:
@@ -251,8 +247,8 @@ class Commands:
         Raises:
             ProxyError: the proxy refuses the login, which ends the session.
         """
-        command = parse_command(payload, self._capabilities)
-        if not isinstance(command, ChangeUser) or len(command.auth_response) not in (0, AUTH_RESPONSE_BYTES):
+        command = ChangeUser.parse(payload, self._capabilities)
+        if len(command.auth_response) not in (0, AUTH_RESPONSE_BYTES):
             raise RemoteProtocolError("a malformed change of user")
         user = self._connections.credentials.response.text(user_and_node(command.user)[0])
         connection, is_local = self._connections.any, partial(self._context.is_login_local, user)
