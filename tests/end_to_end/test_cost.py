@@ -13,7 +13,8 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import POLL_SECONDS
 from wolfscale.demo.cluster import Part
-from wolfscale.demo.processes import processor_seconds, resident_bytes
+from wolfscale.demo.processes import resident_bytes
+from wolfscale.host.processors import processor_seconds
 
 pytestmark = pytest.mark.cluster
 

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
+from tests.support.replication.servers import waiting_commits
 from tests.support.single_server import Node
 from tests.support.waiting import until
 from wolfscale.replication.mariadb.primary_position import EngineCommits
@@ -60,7 +61,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
         database = node.database
         with trio.fail_after(BOUND_SECONDS):
             await (await database.connect()).aclose()
-            assert await database.waiting_commits() == 1
+            assert await waiting_commits(database) == 1
             end = await database.binlog_end()
             assert not await EngineCommits(database, node.log).includes(node.log.newest().sequence + 1, end)
             await primary.checkpointer.checkpoint()

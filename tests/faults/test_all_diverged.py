@@ -8,6 +8,7 @@ import trio
 from tests.faults.fault_kinds import KINDS
 from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
+from tests.support.replication.servers import waiting_commits
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle import recovery_step
@@ -63,7 +64,7 @@ async def _commit_alone(rig: Rig, leader: Member) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_run_in_vain, leader, "INSERT INTO app.numbers VALUES (4, 4)")
         await rig.until(lambda: leader.lifecycle.writable)
-        await rig.until(leader.database.waiting_commits)
+        await rig.until(lambda: waiting_commits(leader.database))
         await leader.database.query("SET GLOBAL rpl_semi_sync_master_enabled=0")
         await rig.until(lambda: leader.database.value("SELECT 1 FROM app.numbers WHERE id = 4"))
 

@@ -9,6 +9,7 @@ from tests.faults.fault_rig import Rig, running_rig
 from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support.cluster.writing import written_wholly
 from tests.support.hold import Stage
+from tests.support.replication.servers import waiting_commits
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
 
@@ -41,7 +42,7 @@ async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Rand
         await trio.sleep(chance.uniform(0, 0.3))
         old = await rig.writable()
         rig.log.hold(stage)
-        await until(old.database.waiting_commits)
+        await until(lambda: waiting_commits(old.database))
         await trio.sleep(chance.uniform(0, 0.1))
     node_too = chance.random() < 0.7
     if node_too:

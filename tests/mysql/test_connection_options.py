@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.mysql.connection_options import HONOURED, UNHONOURED
+from wolfscale.mysql.connection_options import UNHONOURED
 from wolfscale.replication.mariadb.hardening import hardening_of
 from wolfscale.replication.mariadb.option_effects import Port, Ports, option_effects
 from wolfscale.replication.mariadb.server.managed import find_program
@@ -28,6 +28,26 @@ OF_OTHER_THINGS = re.compile(
     # Only programs on the server's machine use its socket, and the configuration refuses another.
     r"|socket|unix_socket"
 )
+HONOURED = frozenset(
+    {
+        # The proxy enforces these itself, with the values that the servers have.
+        *("require_secure_transport", "wait_timeout", "interactive_timeout", "idle_transaction_timeout"),
+        *("idle_readonly_transaction_timeout", "idle_write_transaction_timeout"),
+        *("net_read_timeout", "net_write_timeout"),
+        # A server decides each login, and is told the client's address.
+        *("skip_name_resolve", "host_cache_size", "character_set_client_handshake"),
+        *("default_password_lifetime", "disconnect_on_expired_password", "old_passwords"),
+        *("strict_password_validation", "old_style_user_limits"),
+        # These act on a session's connections to the servers, whose errors and results the client gets.
+        *("local_infile", "max_prepared_stmt_count", "session_track_state_change"),
+        *("net_buffer_length", "net_retry_count"),
+        *("thread_handling", "thread_cache_size", "thread_pool_dedicated_listener"),
+        *("thread_pool_exact_stats", "thread_pool_idle_timeout", "thread_pool_max_threads"),
+        *("thread_pool_oversubscribe", "thread_pool_prio_kickup_timer", "thread_pool_priority"),
+        *("thread_pool_size", "thread_pool_stall_limit"),
+    }
+)
+"""These options act through the proxy as they do on a single server."""
 NEWER = {"redirect_url"}
 """MariaDB 10.11 lacks these options."""
 

@@ -5,8 +5,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.proxy.binary_header import build_v2
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
-from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, Header, build_local, build_v1, build_v2, parse_header
+from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, Header, build_local, build_v1, parse_header
 
 SOURCES = st.tuples(
     (st.ip_addresses(v=4) | st.ip_addresses(network="2000::/3")).map(str), st.integers(0, 0xFFFF)
@@ -26,19 +27,6 @@ BUILDERS = st.sampled_from([build_v1, build_v2])
 )
 def test_text_header(source: tuple[str, int], destination: tuple[str, int] | None, header: bytes) -> None:
     assert build_v1(source, destination) == header
-
-
-def test_binary_header_of_version_4() -> None:
-    # haproxy's doc/proxy-protocol.txt, section 2.2.
-    header = build_v2(("10.0.0.5", 40000), ("10.0.0.1", 3306))
-    assert header[:16] == SIGNATURE_V2 + b"\x21\x11\x00\x0c"
-    assert header[16:] == bytes((10, 0, 0, 5, 10, 0, 0, 1)) + b"\x9c\x40\x0c\xea"
-
-
-def test_binary_header_of_version_6() -> None:
-    header = build_v2(("2001:db8::5", 1))
-    assert header[12:16] == b"\x21\x21\x00\x24"
-    assert len(header) == 16 + 36
 
 
 def test_header_for_oneself_names_nobody() -> None:

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.mariadb import ScratchMariaDB, ScratchMariaDBError
+from tests.support.proxy.binary_header import build_v2
 from wolfscale.mysql.auth import (
     double_sha1,
     parse_stored_hash,
@@ -23,7 +24,7 @@ from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, ServerErr
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import parse_auth_switch
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.mysql.proxy_protocol import build_local, build_v1, build_v2
+from wolfscale.mysql.proxy_protocol import build_local, build_v1
 from wolfscale.mysql.tracker import ResponseTracker
 
 pytestmark = pytest.mark.mariadb

@@ -52,7 +52,7 @@ def test_frame_buffer_finds_the_frames_however_they_are_cut(payloads: list[bytes
     for at in range(0, len(data), step):
         found += frames.feed(data[at : at + step])
     assert found == payloads
-    assert frames.buffered_bytes == 0
+    assert list(frames.feed(build_frame(b"next"))) == [b"next"]
 
 
 def test_frame_buffer_refuses_a_length_above_its_bound() -> None:

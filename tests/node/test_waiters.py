@@ -40,7 +40,7 @@ def test_commit_waiters_are_released_up_to_the_commit_index(indexes: list[int], 
     waiters = CommitWaiters(term_at)
     outcomes = [(index, waiters.add(Index(index), Term(2), Index(0))) for index in indexes]
     waiters.advance(Index(commit))
-    assert all(outcome.done == (index <= commit) for index, outcome in outcomes)
+    assert all(outcome._done.is_set() == (index <= commit) for index, outcome in outcomes)
 
 
 async def test_reads_of_one_round_share_one_query() -> None:

@@ -56,10 +56,6 @@ class Positions:
         key = tuple(path)
         return self._positions.get(key) or (self._positions.get(key[:1]) if key else None)
 
-    def exact_line(self, path: Sequence[str]) -> int | None:
-        """Return the line number of a key, or None if the key is not in the document."""
-        return self._positions.get(tuple(path))
-
     def element_line(self, path: Sequence[str], text: str) -> int | None:
         """Return the line number of an element of the array at `path`, or else of the array itself."""
         start = self.line(path)

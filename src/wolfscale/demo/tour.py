@@ -61,7 +61,6 @@ class Tour:
         ports = [cluster.node(number).mysql_port for number in cluster.numbers]
         self.writers = Writers(ports, count=2 * len(ports))
         self.killed = 0
-        self.stopped_at = 0.0
 
     def say(self, text: str) -> None:
         """Report a line, prefixed with the seconds since the tour began."""

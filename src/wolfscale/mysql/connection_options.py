@@ -1,7 +1,7 @@
 """A client's connection ends at the proxy, so some of MariaDB's options for connections do not reach it.
 
-This module classifies every such option. `wolfscale validate` and the status name those that are not
-honoured. A test compares the tables with the installed MariaDB.
+This module lists the options that are not honoured, which `wolfscale validate` and the status name. A test
+lists the others, and compares both with the installed MariaDB.
 """
 
 from dataclasses import dataclass
@@ -180,24 +180,3 @@ UNHONOURED: dict[str, Unhonoured] = {
     ),
 }
 """The options that keep clients out come first."""
-
-HONOURED = frozenset(
-    {
-        # The proxy enforces these itself, with the values that the servers have.
-        *("require_secure_transport", "wait_timeout", "interactive_timeout", "idle_transaction_timeout"),
-        *("idle_readonly_transaction_timeout", "idle_write_transaction_timeout"),
-        *("net_read_timeout", "net_write_timeout"),
-        # A server decides each login, and is told the client's address.
-        *("skip_name_resolve", "host_cache_size", "character_set_client_handshake"),
-        *("default_password_lifetime", "disconnect_on_expired_password", "old_passwords"),
-        *("strict_password_validation", "old_style_user_limits"),
-        # These act on a session's connections to the servers, whose errors and results the client gets.
-        *("local_infile", "max_prepared_stmt_count", "session_track_state_change"),
-        *("net_buffer_length", "net_retry_count"),
-        *("thread_handling", "thread_cache_size", "thread_pool_dedicated_listener"),
-        *("thread_pool_exact_stats", "thread_pool_idle_timeout", "thread_pool_max_threads"),
-        *("thread_pool_oversubscribe", "thread_pool_prio_kickup_timer", "thread_pool_priority"),
-        *("thread_pool_size", "thread_pool_stall_limit"),
-    }
-)
-"""These options act through the proxy as they do on a single server."""

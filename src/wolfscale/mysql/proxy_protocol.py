@@ -58,15 +58,6 @@ def build_v1(source: tuple[str, int], destination: tuple[str, int] | None = None
     return f"PROXY {_route(source[0], server)} {_port(source[1])} {_port(server_port)}\r\n".encode()
 
 
-def build_v2(source: tuple[str, int], destination: tuple[str, int] | None = None) -> bytes:
-    """Build a version 2 (binary) PROXY header; the arguments and errors are those of `build_v1`."""
-    client, server, family = _addresses(source[0], destination[0] if destination else None)
-    ports = struct.pack(">HH", _port(source[1]), _port(destination[1]) if destination else 0)
-    body = client.packed + server.packed + ports
-    transport = 0x11 if family == 4 else 0x21
-    return SIGNATURE_V2 + struct.pack(">BBH", 0x21, transport, len(body)) + body
-
-
 def build_local() -> bytes:
     """Build a PROXY header without addresses, so that the server uses the connection's own address."""
     return b"PROXY UNKNOWN\r\n"
@@ -143,16 +134,11 @@ def _as_in_grants(address: _Address) -> str:
 @functools.lru_cache(maxsize=1024)
 def _route(source: str, destination: str | None) -> str:
     """Format the address family and both addresses, which all connections between two machines share."""
-    client, server, family = _addresses(source, destination)
-    return f"TCP{family} {client} {server}"
-
-
-def _addresses(source: str, destination: str | None) -> tuple[_Address, _Address, int]:
     client = _address(source)
     server = _address(destination) if destination else type(client)(0)
     if client.version != server.version:  # a header holds one address family, and only the client counts
         server = type(client)(0)
-    return client, server, client.version
+    return f"TCP{client.version} {client} {server}"
 
 
 def _port(number: int) -> int:

@@ -29,8 +29,6 @@ STATUS_WARNINGS = struct.Struct("<HH")
 OK_HEADER = 0x00
 EOF_HEADER = 0xFE
 ERROR_HEADER = 0xFF
-PROGRESS_ERRNO = 0xFFFF
-"""An error packet with this number is MariaDB's progress report, not an error."""
 
 Rows = list[tuple[bytes | None, ...]]
 

@@ -388,7 +388,7 @@ class ResponseTracker(ResponseStatus):
         self._state = _COUNTED if packets else following
 
     def _on_error(self, payload: bytes) -> None:
-        if payload[1:3] != b"\xff\xff":
+        if payload[1:3] != b"\xff\xff":  # this number marks MariaDB's progress report, not an error
             self.error = parse_error(payload)
             self._state = _DONE
 

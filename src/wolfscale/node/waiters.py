@@ -31,11 +31,6 @@ class Outcome:
         self._error = error
         self._done.set()
 
-    @property
-    def done(self) -> bool:
-        """Return whether the outcome is complete."""
-        return self._done.is_set()
-
     async def wait(self) -> Index:
         """Wait for the index; this is a trio checkpoint, and cancelling it affects no other waiter."""
         await self._done.wait()

@@ -1,6 +1,7 @@
 """The ids of one node and of several, for any clock, any counts and restarts at any point."""
 
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given
@@ -22,7 +23,7 @@ from wolfscale.common.ids import (
     build_id,
     parse_id,
 )
-from wolfscale.common.ids.bits import MAX_ID, NODE_NUMBERS
+from wolfscale.common.ids.bits import MAX_ID, NODE_NUMBERS, time_of
 from wolfscale.errors import InvariantError
 
 NOW_MS = EPOCH_MS + 28_000_000_000
@@ -109,7 +110,7 @@ class OneNode(RuleBasedStateMachine):
     @rule()
     def sets_the_clock_right(self) -> None:
         self.member.connected = True
-        self.now_ms = max(self.now_ms, self.member.generator.next_ms)
+        self.now_ms = max(self.now_ms, time_of(self.member.generator._next))
         assert self.member.take(self.now_ms, 1), "ids do not go on when the clock has come up again"
 
     @invariant()
@@ -187,7 +188,7 @@ def test_parts_of_an_id_come_back(time: int, node: int, sequence: int) -> None:
 
 def test_id_is_41_bits_of_time_10_of_node_12_of_sequence() -> None:
     assert build_id(IdParts(time_ms=EPOCH_MS + 1, node=2, sequence=3)) == (1 << 22) + (2 << 12) + 3
-    assert parse_id(MAX_ID).time.year == 2095
+    assert datetime.fromtimestamp(parse_id(MAX_ID).time_ms / 1000, UTC).year == 2095
 
 
 @pytest.mark.parametrize("id", [-1, 1 << 63])

@@ -37,7 +37,7 @@ def test_event_on_a_terminal_is_one_line_with_its_fields() -> None:
 
 def test_event_as_json_keeps_types() -> None:
     stream = configured(logs.LogFormat.JSON)
-    logs.logger("wolfscale.node").bind(node="a").warning("slow disk", seconds=1.5, ok=False, path=io)
+    logs.logger("wolfscale.node").warning("slow disk", node="a", seconds=1.5, ok=False, path=io)
     line = json.loads(stream.getvalue())
     assert (line["level"], line["event"], line["node"]) == ("warning", "slow disk", "a")
     assert (line["seconds"], line["ok"]) == (1.5, False)

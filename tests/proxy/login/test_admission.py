@@ -39,7 +39,7 @@ def test_address_is_forgotten_with_its_last_connection() -> None:
     for number in range(1000):
         assert admission.arrive(f"10.0.0.{number}")
         admission.leave(f"10.0.0.{number}")
-    assert admission.addresses == 0
+    assert not admission._addresses
 
 
 @pytest.mark.parametrize("most", [1, 2, 3])
@@ -71,7 +71,7 @@ async def test_one_address_never_has_all_turns() -> None:
             await log_in("other", for_ever=False)
         assert having[-1] == "other"
         nursery.cancel_scope.cancel()
-    assert admission.addresses == 0
+    assert not admission._addresses
 
 
 @pytest.mark.mariadb
@@ -97,7 +97,7 @@ async def test_flood_of_silent_connections_from_one_address_keeps_nobody_else_ou
             for stream in flood:
                 await stream.aclose()
             await until(lambda: not listener.statistics.sessions)
-            assert listener._admission.addresses == 0
+            assert not listener._admission._addresses
             nursery.cancel_scope.cancel()
 
 

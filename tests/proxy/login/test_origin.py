@@ -11,10 +11,11 @@ import pymysql
 import pytest
 import trio
 
+from tests.support.proxy.binary_header import build_v2
 from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.waiting import until
-from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, build_local, build_v1, build_v2
+from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, build_local, build_v1
 from wolfscale.mysql.results import parse_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.cluster.limits import SessionLimits

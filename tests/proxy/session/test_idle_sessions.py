@@ -40,9 +40,9 @@ def test_session_is_looked_at_when_it_is_due_and_not_before() -> None:
     idle.check(now + 10 - STEP_SECONDS)
     assert not early.looks
     idle.check(now + 10 + STEP_SECONDS)
-    assert (len(early.looks), len(late.looks), idle.count) == (1, 0, 1)
+    assert (len(early.looks), len(late.looks), len(idle._places)) == (1, 0, 1)
     idle.check(now + 1000)
-    assert (len(early.looks), len(late.looks), idle.count) == (1, 1, 0)
+    assert (len(early.looks), len(late.looks), len(idle._places)) == (1, 1, 0)
 
 
 def test_session_that_was_used_meanwhile_is_looked_at_again_when_it_is_due_then() -> None:
@@ -64,7 +64,7 @@ def test_session_with_a_shorter_limit_is_watched_anew() -> None:
     idle.watch(session)
     session.due = now + 1
     idle.watch(session)
-    assert idle.count == 1
+    assert len(idle._places) == 1
     idle.check(now + 1 + STEP_SECONDS)
     assert session.looks
 
@@ -78,7 +78,7 @@ def test_session_that_is_forgotten_is_not_looked_at() -> None:
     idle.forget(session)
     idle.check(now + 100)
     assert not session.looks
-    assert idle.count == 0
+    assert len(idle._places) == 0
 
 
 @pytest.mark.parametrize(

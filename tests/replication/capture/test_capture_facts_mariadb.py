@@ -86,7 +86,7 @@ async def test_fact_05_capture_is_told_from_an_earlier_one_by_its_connection_id(
         ids = []
         for _ in range(2):
             async with capturing(server, log, start=start) as capture:
-                ids.append(capture.connection_id)
+                ids.append(await capture.wait_registered())
                 threads = await admin.query(
                     "SELECT id FROM information_schema.processlist WHERE command='Binlog Dump'"
                 )

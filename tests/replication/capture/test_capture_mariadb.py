@@ -117,12 +117,12 @@ async def test_waiting_clients_survive_reconnects_and_are_released(
         await captured(capture, start.sequence + 1)
         await waiting_sessions(server, 3)
         for _ in range(2):
-            old = capture.connection_id
+            old = await capture.wait_registered()
             resent = capture.statistics.resent
             await run(server, f"KILL {old}")
             await until(
                 lambda old=old, resent=resent: (
-                    capture.connection_id != old and capture.statistics.resent != resent
+                    capture._connection_id != old and capture.statistics.resent != resent
                 )
             )
         assert clients.done == 0
@@ -165,7 +165,7 @@ async def test_client_whose_acknowledgement_was_lost_is_released_by_the_next_con
         await acknowledged(capture, start.sequence + 1)
         assert len(lost) == 1
         await waiting_sessions(server, 1)
-        await run(server, f"KILL {capture.connection_id}")
+        await run(server, f"KILL {await capture.wait_registered()}")
         await clients.wait_done(1)
     assert capture.statistics.connections == 2
 

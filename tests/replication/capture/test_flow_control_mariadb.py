@@ -47,7 +47,7 @@ async def test_held_commits_stay_out_of_the_log_and_survive_the_watchdog_and_a_r
                 await until(is_held_for_long)
                 assert node.log.commit_index == before
                 assert await database.value("SELECT COUNT(*) FROM app.t") == "0"
-                await database.query(f"KILL {capture.connection_id}")
+                await database.query(f"KILL {await capture.wait_registered()}")
                 flow_control.holds = False
             assert await database.value("SELECT COUNT(*) FROM app.t") == str(WRITERS)
             assert capture.acknowledged is not None

@@ -79,6 +79,10 @@ def _at(sequence: int, offset: int | None = None, file: str = "binlog-000001.000
     return CheckpointedPosition(gtid=f"0-7-{sequence}", index=sequence * 10, binlog=binlog)
 
 
+def running_statements(ddl_marker: DurableDdlMarker) -> int:
+    return sum(statement.running for statement in ddl_marker._statements)
+
+
 async def test_checkpointer_records_the_position_of_the_round_before(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
@@ -197,7 +201,7 @@ async def test_ddl_marker_is_on_the_disk_when_begin_returns(tmp_path: Path) -> N
     ddl_marker = DurableDdlMarker(store)
     await ddl_marker.begin("DDL")
     assert RecordStore.open(tmp_path / "record").current.intent == "DDL"
-    assert ddl_marker.active == 1
+    assert running_statements(ddl_marker) == 1
 
 
 async def test_ddl_marker_is_lifted_only_by_a_round_that_began_after_the_last_end(
@@ -227,7 +231,7 @@ async def test_marked_statement_that_begins_during_a_round_keeps_the_mark(
         database.on_sync = lambda: nursery.start_soon(ddl_marker.begin, "another")
         await checkpointer.checkpoint_now(1)
     assert RecordStore.open(tmp_path / "record").current.intent != ""
-    assert ddl_marker.active == 1
+    assert running_statements(ddl_marker) == 1
 
 
 async def test_marked_statement_that_begins_while_the_mark_is_lifted_sets_it_again(tmp_path: Path) -> None:
@@ -261,7 +265,7 @@ async def test_marked_statement_whose_mark_cannot_be_written_is_refused(
         patch.setattr("os.fdatasync", fail)
         with pytest.raises(OSError, match="No space"):
             await ddl_marker.begin("DDL")
-    assert ddl_marker.active == 0
+    assert running_statements(ddl_marker) == 0
 
 
 async def test_cancelled_marked_statement_counts_for_nothing(tmp_path: Path) -> None:
@@ -269,7 +273,7 @@ async def test_cancelled_marked_statement_counts_for_nothing(tmp_path: Path) -> 
     with trio.CancelScope() as scope:
         scope.cancel()
         await ddl_marker.begin("DDL")
-    assert ddl_marker.active == 0
+    assert running_statements(ddl_marker) == 0
 
 
 async def test_checkpointer_never_vouches_for_anything_after_a_sync_that_failed(

@@ -137,3 +137,9 @@ async def contents_of(server: ScratchMariaDB | Database, schema: str | None = No
     if schema is None:
         return found
     return {label: value for label, value in found.items() if f" of {identifier(schema)}." in label}
+
+
+async def waiting_commits(database: Database) -> int:
+    """Return how many sessions wait for an ACK."""
+    [(_, count)] = (await database.query("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_wait_sessions'")).rows
+    return int(count or 0)

@@ -1,7 +1,6 @@
 """An id consists of a zero bit, 41 bits of milliseconds since the epoch, 10 of node and 12 of sequence."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from wolfscale.common.ids.errors import IdTimeOverflow
 
@@ -34,11 +33,6 @@ class IdParts:
     time_ms: int
     node: int
     sequence: int
-
-    @property
-    def time(self) -> datetime:
-        """Return the id's time as a datetime in UTC."""
-        return datetime.fromtimestamp(self.time_ms / 1000, UTC)
 
 
 def build_id(parts: IdParts) -> int:

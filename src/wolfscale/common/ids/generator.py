@@ -76,11 +76,6 @@ class IdGenerator:
         self._next = self._mark = position_of(max(EPOCH_MS, mark_ms))
         self._lease = 0
 
-    @property
-    def next_ms(self) -> int:
-        """Return the millisecond of the earliest id that the generator may still issue."""
-        return time_of(self._next)
-
     def obstacle(self, now_ms: int, count: int) -> Obstacle | None:
         """Return the obstacle to `take` with the same arguments, or None; ask again after clearing it.
 

@@ -68,15 +68,10 @@ class LoggedEvent:
 class EventLogger:
     """An event logger logs events with fields under one name; it is cheap to create and thread-safe."""
 
-    __slots__ = ("_bound", "_logger")
+    __slots__ = ("_logger",)
 
-    def __init__(self, logger: logging.Logger, bound: Mapping[str, object] | None = None) -> None:
+    def __init__(self, logger: logging.Logger) -> None:
         self._logger = logger
-        self._bound = dict(bound or {})
-
-    def bind(self, **fields: object) -> EventLogger:
-        """Return a logger that adds the given fields to each of its events."""
-        return EventLogger(self._logger, {**self._bound, **fields})
 
     def debug(self, event: str, /, **fields: object) -> None:
         """Log a detail for debugging, which is not shown by default."""
@@ -98,7 +93,7 @@ class EventLogger:
         self, level: int, event: str, fields: Mapping[str, object], error: BaseException | None = None
     ) -> None:
         if self._logger.isEnabledFor(level):
-            self._logger.log(level, "%s", event, extra={_FIELDS: {**self._bound, **fields}}, exc_info=error)
+            self._logger.log(level, "%s", event, extra={_FIELDS: fields}, exc_info=error)
 
 
 class Repetition:

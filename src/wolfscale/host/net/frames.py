@@ -68,11 +68,6 @@ class FrameBuffer:
             at = end
         del self._data[:at]
 
-    @property
-    def buffered_bytes(self) -> int:
-        """Return the number of buffered bytes of an incomplete frame."""
-        return len(self._data)
-
 
 async def read_frame(stream: trio.abc.ReceiveStream, max_bytes: int = MAX_HELLO_BYTES) -> bytes:
     """Read exactly one frame, and no byte of what follows it.

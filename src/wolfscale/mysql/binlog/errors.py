@@ -10,7 +10,7 @@ class BinlogError(WolfScaleError):
 class ChecksumMismatch(BinlogError):
     """An event's CRC32 does not match its bytes, which were damaged in transit or on disk.
 
-    Attributes:
+    Args:
         event_type: the type byte of the event.
         end_position: the offset at which the event ends in its binlog file, according to its header.
     """
@@ -20,5 +20,3 @@ class ChecksumMismatch(BinlogError):
             f"the binlog event of type {event_type} that ends at {end_position} does not match its checksum: "
             "check the disk and memory of the machine, and that binlog_checksum is CRC32"
         )
-        self.event_type = event_type
-        self.end_position = end_position

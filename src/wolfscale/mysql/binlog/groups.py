@@ -195,11 +195,6 @@ class GroupAssembler:
         return (self._group.gtid, self._group.flags2) if self._group is not None else None
 
     @property
-    def checksums(self) -> bool:
-        """Return whether the current events have a CRC32."""
-        return self._checksums
-
-    @property
     def awaits_usual_group(self) -> bool:
         """Return whether no group is open, and the next has checksums and positions that fit into 32 bits."""
         return self._group is None and self._checksums and self.format is not None and not self._long_file_end

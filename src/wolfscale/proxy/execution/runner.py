@@ -14,7 +14,6 @@ from functools import cached_property, partial
 
 import trio
 
-from wolfscale.common import logs
 from wolfscale.mysql.binlog.statement_tag import tagged
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -44,8 +43,6 @@ from wolfscale.proxy.rules.closed_databases import closed_database
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.state_use import Piece
 from wolfscale.proxy.state.transaction.states import XaPrepared
-
-log = logs.logger("wolfscale.proxy.execution")
 
 _EXECUTIONS = (Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE)
 _RUNS_SQL = (Command.QUERY, *_EXECUTIONS)

@@ -73,8 +73,3 @@ class Admission:
         if not entry.half_open:
             # No connection from this address holds or awaits a slot.
             del self._addresses[address]
-
-    @property
-    def addresses(self) -> int:
-        """Return how many addresses have connections that are not logged in."""
-        return len(self._addresses)

@@ -46,11 +46,6 @@ class IdleSessions:
         self._checked = math.floor(time.monotonic() / STEP_SECONDS)
         self._nursery: trio.Nursery | None = None
 
-    @property
-    def count(self) -> int:
-        """Return how many sessions are watched."""
-        return len(self._places)
-
     def watch(self, session: IdleSession) -> None:
         """Check a session at the next step, and then when it asks. Call this again if its timeouts change."""
         self.forget(session)

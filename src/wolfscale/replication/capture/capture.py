@@ -174,16 +174,6 @@ class Capture:
         """Return the trio time since which the dump has waited for `sync`, or None if it does not."""
         return self._sync_began
 
-    @property
-    def registered(self) -> bool:
-        """Return whether the primary is sending its binlog dump on the current connection."""
-        return self._registered
-
-    @property
-    def connection_id(self) -> int | None:
-        """Return the id of the newest dump connection, as the primary's process list shows it."""
-        return self._connection_id
-
     async def wait_registered(self) -> int:
         """Wait until the primary sends its binlog dump, and return the dump thread's connection id."""
         await self.changes.wait_until(lambda: self._registered)

@@ -37,7 +37,7 @@ from wolfscale.replication.mariadb.filesystem import check_room_for_ddl
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
-from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, SCHEMA, schema_statements
+from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, SCHEMA
 from wolfscale.replication.mariadb.server.password_rules import exempt_from_expiry
 from wolfscale.replication.mariadb.server.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.settings import Boot
@@ -380,10 +380,6 @@ class Database:
         finally:
             await connection.aclose()
 
-    async def waiting_commits(self) -> int:
-        """Return how many sessions wait for an ACK."""
-        return int(await self._status("Rpl_semi_sync_master_wait_sessions") or 0)
-
     async def _status(self, name: str) -> str:
         rows = (await self.query(f"SHOW GLOBAL STATUS LIKE {literal(name)}")).rows
         return (rows[0][1] or "") if rows else ""
@@ -406,16 +402,6 @@ class Database:
     async def tables(self, condition: str) -> list[TableName]:
         """Return the schema and name of each table that meets a condition on information_schema.tables."""
         return await Catalog(self.query).names(condition)
-
-    async def create_schema(self) -> None:
-        """Create the schema `wolfscale` on an adopted external server, without writing to the binlog."""
-        connection = await self.connect()
-        try:
-            await connection.query("SET SESSION sql_log_bin=0")
-            for statement in schema_statements():
-                await connection.query(statement)
-        finally:
-            await connection.aclose()
 
     @asynccontextmanager
     async def _connection(self) -> AsyncIterator[Connection]:

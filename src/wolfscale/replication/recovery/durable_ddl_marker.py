@@ -45,11 +45,6 @@ class DurableDdlMarker:
         self._statements: list[MarkedStatement] = []
         self._lock = trio.Lock()
 
-    @property
-    def active(self) -> int:
-        """Return the number of non-transactional statements that are running."""
-        return sum(statement.running for statement in self._statements)
-
     def quiet_until(self) -> float:
         """Return the Unix time before which no statement that is still running can have changed anything."""
         return min([time.time(), *(statement.began for statement in self._statements if statement.running)])
