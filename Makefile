@@ -13,7 +13,6 @@ PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder $(APART)
 # The demo needs no test tools. An environment that has them serves as it is, even without a package index.
 PRODUCT := $(or $(wildcard .venv/installed),.venv/product-installed)
 SOAK_SECONDS ?= 3600
-RELEASE = $$($(BIN)/python -c 'from tests.support.releases import RELEASED; print(RELEASED[-1])')
 PARTS = gate test-all compat debian13 newest-python mysql-test image-test kubernetes-test
 
 .PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak crash-points release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest newest-python fuzz fuzz-api bench demo tour screenshots reference clean
@@ -107,7 +106,7 @@ release-check: ## For each release: gate, test-all, compat, debian13, newest-pyt
 	@.ci/steps --keep-going $(PARTS)
 
 upgrade-test: setup ## A rolling upgrade under writers from the last release
-	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
+	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and last"
 
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats a run; FAULTS=kill-leader has no others)
 	@docker/install-packages haproxy

@@ -8,7 +8,12 @@ from wolfscale.api.verify_client import repair_plan
 
 def report(*groups, total=3):
     found = [
-        DataDifference.model_construct(database="d", table=f"t{number}", groups=[*map(tuple, each.split())])
+        DataDifference.model_construct(
+            database="d",
+            table=f"t{number}",
+            groups=[*map(tuple, each.split())],
+            sound=next((tuple(group) for group in each.split() if 2 * len(group) > total), ()),
+        )
         for number, each in enumerate(groups)
     ]
     return VerifyReport.model_construct(members=("a", "b", "c"), total_members=total, differences=found)

@@ -286,21 +286,25 @@ async def test_raft_stream_for_another_identity_is_refused(tmp_path: Path) -> No
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True)
         dialer = Dialer(Credentials.from_secret(SECRET, "test"))
-        hello = RaftHello(sender="node-9.x", name="node-9", address="127.0.0.1:1", recipient="node-1.old")
+        hello = RaftHello(
+            sender="node-9.x", name="node-9", address="127.0.0.1:1", recipient="node-1.old", takes_hurry=True
+        )
         with pytest.raises(StreamRefused, match=f"this node is {one.node.id}"):
-            await dialer.open_stream(one.node.address, "raft", msgspec.msgpack.encode(hello))
+            await dialer.open_stream(one.node.address, links.KIND, msgspec.msgpack.encode(hello))
         with pytest.raises(StreamRefused, match="is invalid"):
-            await dialer.open_stream(one.node.address, "raft", b"\xc1")
+            await dialer.open_stream(one.node.address, links.KIND, b"\xc1")
 
 
 async def test_nonsense_on_a_raft_stream_costs_that_stream_only(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         await nodes.grow(2)
         leader = await nodes.leader()
-        hello = RaftHello(sender="node-9.x", name="9", address="127.0.0.1:1", recipient=leader.node.id)
+        hello = RaftHello(
+            sender="node-9.x", name="9", address="127.0.0.1:1", recipient=leader.node.id, takes_hurry=True
+        )
         dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         for nonsense in (b"\xff\xff\xff\xff", b"\0\0\0\0", b"\0\0\0\2\0\xff", b"\0\0\0\3\x09ab"):
-            stream = await dialer.open_stream(leader.node.address, "raft", msgspec.msgpack.encode(hello))
+            stream = await dialer.open_stream(leader.node.address, links.KIND, msgspec.msgpack.encode(hello))
             await stream.send_all(nonsense)
             assert await stream.receive_some() == b""
             await stream.aclose()

@@ -38,16 +38,15 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.mariadb_versions import Version, parse_version
 from wolfscale.mysql.results import parse_ok
+from wolfscale.mysql.writes import Write
 from wolfscale.proxy.backend.lost_sessions import ConnectionFile, LinkSessions
 from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.cluster.node_calls import NodeCalls
-from wolfscale.proxy.cluster.node_link import NodeLink
+from wolfscale.proxy.cluster.node_calls import NodeCalls, ZoneVerdict
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.cluster.settings import ProxySettings
@@ -56,6 +55,7 @@ from wolfscale.proxy.cluster.statement_totals import WorkerStatements
 from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -191,8 +191,8 @@ async def _without_log(name: str, **_arguments: object) -> None:
     raise ControlLost(f"a pair has no log for {name}")
 
 
-async def _knows_no_request(name: str, **_arguments: object) -> None:
-    raise ControlLost(f"this node {UNKNOWN_REQUEST} {name!r}")
+async def _all_zones_are_global(*, term: int, writes: Sequence[Write]) -> ZoneVerdict:
+    return ZoneVerdict(global_zones=[write.zone for write in writes])
 
 
 class Cluster:
@@ -234,7 +234,7 @@ class Cluster:
         limits = dataclasses.replace(limits, consistency=limits.consistency or Level.NODE)
         self.listener = Listener(self, settings, limits=limits, tls=tls)
         self.tables = TableChanges(NodeCalls(_without_log))
-        self.zones = NodeLink(_knows_no_request, None).zones
+        self.zones = ZoneVerdicts(_all_zones_are_global)
         self.programs = StoredPrograms(self.state_uses)
         self.rebindings = Rebindings()
         """No log fills this index, so a name that a proxy has found replica-safe stays so."""

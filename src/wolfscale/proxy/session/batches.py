@@ -1,7 +1,7 @@
 """A batch is a run of DML in a transaction, which the leader gets in one piece (`relay.batch_rules`).
 
-Its responses go through the session's exchange one by one, as if each statement had been sent alone. So each has
-its own step in the record, and after a failover the batch goes on where the client's responses have ended.
+Its responses go through the session's exchange one by one, as if each statement had been sent alone. So each
+has its own step in the record, and after a failover the batch goes on where the client's responses ended.
 """
 
 from collections import deque

@@ -106,7 +106,7 @@ async def _at_file_position(log: ReplicatedLog, name: str, offset: int) -> Start
     if file is None:
         raise refusal(
             f"{asked} is not in a file of the cluster's log: start at a GTID, or at what SHOW MASTER STATUS "
-            "reports"
+            "reports. In the files of release 0.1.0, whose names are not unique, only GTIDs work"
         )
     position = FilePosition(file, offset)
     with trio.move_on_after(CHECKPOINT_SECONDS):
