@@ -208,9 +208,7 @@ class ViewPublisher:
         if orders.term != node.term:
             # A leader that this node no longer hears may still hold its locks.
             return self._locks if self._locks and self._locks.version[0] == node.term else None
-        if not orders.locked_until:
-            return None
-        return orders.locked_slots or LockedSlots.unknown(orders.term, orders.locked_until)
+        return orders.locked_slots if orders.locked_until else None
 
     def _update_followers(self, view: View) -> None:
         view = msgspec.structs.replace(

@@ -20,7 +20,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         closed: the databases that an import closes to clients' writes; valid only if `writable`.
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
-        locked_slots: the tables that this work may change; None for any table.
+        locked_slots: the tables that this work may change; None without such work.
         is_full: whether the member's machine has no room for further reads.
         hardening: the server's security variables that are in effect; None when unknown.
     """
