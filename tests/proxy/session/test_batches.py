@@ -204,7 +204,7 @@ async def test_commit_after_a_deadlock_is_acknowledged_only_with_a_majority(serv
     async with cluster(servers) as proxy, raw_client(proxy, CLIENT) as client:
         await fill(proxy)
         await begin(client, "BEGIN", APPEND, KEYED)
-        proxy.link, proxy.hold_commits = None, True
+        proxy.hold_commits = True
         commands = await commands_of(client, "pipelined", AROUND_ROW_2)
         async with deadlock_at_row_2(proxy):
             await send(client, commands)

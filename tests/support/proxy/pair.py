@@ -332,13 +332,14 @@ class Cluster:
 
     async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream:
         if not self.link.takes_channels:
-            raise OSError("the link to the leader broke")
+            self.link_to_leader(self._link_nursery)
         stream = self.link.open(b"", ConfirmedChannel)
         self.leader_streams.append(stream)
         await stream.send_all(request)
         return stream
 
     def link_to_leader(self, nursery: trio.Nursery, *ends: socket.socket) -> None:
+        self._link_nursery = nursery
         self.link = link_to_leader(nursery, self, self.leaders_lease, *ends)
 
     async def open_primary(self, proxy_header: bytes) -> NonblockingStream:
