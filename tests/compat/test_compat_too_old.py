@@ -2,14 +2,15 @@
 
 import shutil
 import sys
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager
 
 import pytest
 import trio
 
+from tests.compat.compat_releases import running_release
 from tests.support.cluster.proxy import standalone_proxy
 from tests.support.mariadb import scratch_directory
-from tests.support.releases import RELEASED, source_of
+from tests.support.releases import RELEASED
 from tests.support.waiting import until
 from wolfscale.api.client import ask
 from wolfscale.demo.cluster import DemoCluster
@@ -21,13 +22,6 @@ pytestmark = pytest.mark.compat
 
 OLDEST_ALLOWED = "6ccd41d6"
 TOO_OLD = RELEASED[: RELEASED.index(OLDEST_ALLOWED)]
-
-
-@contextmanager
-def released(commit):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONPATH", str(source_of(commit)))
-        yield
 
 
 @asynccontextmanager
@@ -58,7 +52,7 @@ async def wait_alert(cluster, number, words, *, is_wanted=True):
 @pytest.mark.parametrize("commit", TOO_OLD)
 async def test_member_that_an_upgrade_has_skipped_is_refused_until_it_runs_0_7(commit):
     async with planned(3) as cluster:
-        with released(commit):
+        with running_release(commit):
             await cluster.start()
         await cluster.wait_for(level(1, 2, 3), "all nodes to be level")
         assert await cluster.terminate(3) == 0
@@ -73,7 +67,7 @@ async def test_member_that_an_upgrade_has_skipped_is_refused_until_it_runs_0_7(c
         assert await cluster.query(1, "SHOW TABLES FROM demo LIKE 'later'") == ()
 
         assert await cluster.terminate(1) == 0
-        with released(OLDEST_ALLOWED):
+        with running_release(OLDEST_ALLOWED):
             cluster.launch(1)
         await cluster.wait_for(level(1, 2, 3), "all nodes to be level")
         await wait_alert(cluster, 2, "are refused", is_wanted=False)
@@ -85,7 +79,7 @@ async def test_old_node_that_joins_is_told_why_it_is_refused(commit):
     async with planned(1) as cluster:
         await cluster.start()
         number = cluster.add_node()
-        with released(commit):
+        with running_release(commit):
             cluster.launch(number)
         await wait_alert(cluster, 1, "older than 0.7.0 are refused: node-2")
         if commit != RELEASED[0]:  # which logs no reason that it is given
@@ -100,7 +94,7 @@ async def test_status_names_a_standalone_proxy_of_an_earlier_release_and_no_othe
             assert "are connected from" not in await alerts(cluster, 1)
         [config] = cluster.plan.directory.glob("proxy-*.toml")
         async with trio.open_nursery() as nursery:
-            with released(OLDEST_ALLOWED):
+            with running_release(OLDEST_ALLOWED):
                 await nursery.start(
                     trio.run_process, [sys.executable, "-m", "wolfscale", "proxy", "--config", str(config)]
                 )

@@ -1,14 +1,12 @@
 """The last release is upgraded node by node under writers, and every release after a stop of all nodes."""
 
 import shutil
-import subprocess
-import sys
-from contextlib import contextmanager
 from functools import partial
 
 import pytest
 import trio
 
+from tests.compat.compat_releases import running_release
 from tests.support.cluster.commands import run
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
@@ -42,16 +40,6 @@ BEFORE_THE_STOP = (
 )
 LARGE = "INSERT INTO large SELECT seq, REPEAT(MD5(seq), 1900) FROM seq_1_to_100"
 """These 6 MB take several fragments, some of which a release compresses if it can."""
-
-
-@contextmanager
-def running_release(commit, monkeypatch):
-    """Let the processes that start during the block run a release."""
-    with monkeypatch.context() as released:
-        released.setenv("PYTHONPATH", str(source_of(commit)))
-        asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
-        assert subprocess.check_output(asked).startswith(bytes(source_of(commit)))
-        yield released
 
 
 def write_and_read(port, number):
@@ -103,7 +91,7 @@ async def wait_warning(cluster, number, is_wanted):
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
 @pytest.mark.parametrize("commit", BESIDE_THIS_CODE)
-async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, monkeypatch):
+async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first):
     directory = scratch_directory("ws-upgrade-")
     cluster = DemoCluster(ClusterPlan.with_free_ports(directory / "cluster"), access=admin_connection_info)
     steps = iter(range(1, 100))
@@ -120,7 +108,7 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
         return await cluster.query(leader, "SELECT @@GLOBAL.binlog_alter_two_phase") == ((1,),)
 
     try:
-        with running_release(commit, monkeypatch):
+        with running_release(commit):
             await cluster.start()
         await cluster.on_writable(
             [f"USE {DATABASE}", CREATE_TABLE, "CREATE TABLE steps (id INT PRIMARY KEY)"]
@@ -183,10 +171,10 @@ async def test_clone_between_versions_is_complete(commit, old, monkeypatch):
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
 @pytest.mark.parametrize("commit", RELEASED)
-async def test_data_of_every_release_opens_without_a_clone(commit, is_killed, monkeypatch):
+async def test_data_of_every_release_opens_without_a_clone(commit, is_killed):
     cluster = ClusterUnderTest()
     try:
-        with running_release(commit, monkeypatch) as released:
+        with running_release(commit) as released:
             # A forked node would run the code of this process.
             released.setattr(cluster, "start_process", partial(DemoCluster.start_process, cluster))
             await cluster.start()

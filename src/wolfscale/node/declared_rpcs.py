@@ -60,10 +60,10 @@ class Rpc[**Arguments, Result]:
     def __init__(self, declaration: rpc, method: _Method[Arguments, Result]) -> None:
         self.declaration, self.method = declaration, cast(Callable[..., Awaitable[Result]], method)
         self._arguments = arguments_of(method, as_array=declaration.as_array)
-        self._result = get_type_hints(method)["return"]
-        parameters = list(inspect.signature(method).parameters.values())
-        is_whole = parameters[-1].kind is inspect.Parameter.POSITIONAL_ONLY
-        self._whole = get_type_hints(method)[parameters[-1].name] if is_whole else None
+        types = get_type_hints(method)
+        *_, last = inspect.signature(method).parameters.values()
+        self._result = types["return"]
+        self._whole = types[last.name] if last.kind is last.POSITIONAL_ONLY else None
 
     @overload
     def __get__(self, service: None, _owner: object) -> Self: ...

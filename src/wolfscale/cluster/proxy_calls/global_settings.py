@@ -25,10 +25,10 @@ class GlobalSettingCalls(RpcService):
 
     Args:
         node: the Raft node, which calls the other nodes.
-        lifecycle: the lifecycle of this node's MariaDB; None on a witness.
+        lifecycle: the lifecycle of this node's MariaDB.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
+    def __init__(self, node: Node, lifecycle: Lifecycle) -> None:
         super().__init__(node)
         self._lifecycle = lifecycle
 
@@ -38,7 +38,7 @@ class GlobalSettingCalls(RpcService):
         Raises:
             DatabaseUnavailable: MariaDB cannot be queried.
         """
-        if self._lifecycle is None or not self._lifecycle.serving:
+        if not self._lifecycle.serving:
             raise DatabaseUnavailable("it is not ready")
         try:
             return await self._lifecycle.settings.listed()
@@ -47,7 +47,7 @@ class GlobalSettingCalls(RpcService):
 
     def _primary(self, term: int) -> Lifecycle:
         lifecycle = self._lifecycle
-        if lifecycle is None or not lifecycle.writable or lifecycle.primary_term != term:
+        if not lifecycle.writable or lifecycle.primary_term != term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
         return lifecycle
 
@@ -102,7 +102,7 @@ class GlobalSettingCalls(RpcService):
     async def _apply(self, *, sequence: int) -> None:
         """Apply the global variables that are recorded up to a GTID sequence number."""
         lifecycle = self._lifecycle
-        if lifecycle is None or not lifecycle.serving:
+        if not lifecycle.serving:
             raise DatabaseUnavailable("it is not ready")
         await lifecycle.applied_changes.wait_until(lambda: lifecycle.applied_sequence >= sequence)
         try:
