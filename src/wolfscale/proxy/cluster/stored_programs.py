@@ -27,10 +27,12 @@ class Definitions:
     """These are the definitions that a worker has learned since the last DDL.
 
     Attributes:
+        as_of: the term and the `Progress.redefined` that the worker had heard of before it asked for any.
         statements: the results of `total` that sessions have left here, by keys of their own.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, as_of: tuple[int, int]) -> None:
+        self.as_of = as_of
         self.statements: dict[Hashable, StateUse] = {}
         self.by_name: dict[Name, StateUse] = {}
 
@@ -61,8 +63,7 @@ class StoredPrograms:
 
     def __init__(self, ask: AskLeader) -> None:
         self._ask = ask
-        self._as_of = (0, 0)
-        self._definitions = Definitions()
+        self._definitions = self._filled = Definitions((0, 0))
         # After a failover all sessions ask at once, and their replays have only the barrier's time.
         self._one_at_a_time = trio.Lock()
         self._waiting: list[set[Name]] = []
@@ -70,9 +71,9 @@ class StoredPrograms:
     def known(self, term: int, redefined: int) -> Definitions:
         """Return what is known, given the newest term and `Progress.redefined` that the caller has."""
         known = self._definitions
-        if (term, redefined) > self._as_of or len(known.by_name) + len(known.statements) > MAX_ENTRIES:
+        if (term, redefined) > known.as_of or len(known.by_name) + len(known.statements) > MAX_ENTRIES:
             # An outdated object is replaced and not cleared, so that a late response goes into the old one.
-            self._as_of, self._definitions = max(self._as_of, (term, redefined)), Definitions()
+            self._definitions = Definitions(max(known.as_of, (term, redefined)))
         return self._definitions
 
     async def learn(self, names: Iterable[Name], term: int, redefined: int) -> Definitions:
@@ -83,13 +84,15 @@ class StoredPrograms:
         self._waiting.append(wanted)
         try:
             async with self._one_at_a_time:
-                # After DDL during the wait, each of the waiting sessions would fill an outdated object.
-                known = self.known(term, redefined)
-                if missing := wanted.difference(known.by_name):
-                    await self._fill(known, missing, term)
+                # A response serves all who waited for it, whatever DDL has come since they began to wait.
+                # Otherwise each would ask in turn while DDL comes faster than the leader responds.
+                if self._filled.as_of < (term, redefined) or wanted.difference(self._filled.by_name):
+                    known = self.known(term, redefined)
+                    await self._fill(known, wanted.difference(known.by_name), term)
+                    self._filled = known
+                return self._filled
         finally:
             self._waiting.remove(wanted)
-        return known
 
     async def _fill(self, known: Definitions, missing: set[Name], term: int) -> None:
         """Ask for some names, and in the same request for those of all sessions that wait."""
