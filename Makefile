@@ -88,7 +88,7 @@ check: .venv/installed ## For each commit: format, lint, types, imports, fast te
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
 	@$(MAKE) --no-print-directory test-fast
 
-test: ## That with all examples, and each promise on real servers and clusters; 8 minutes (ARGS for pytest)
+test: ## That with all examples, and each promise on real servers and clusters; 10 minutes (ARGS for pytest)
 	@$(MAKE) --no-print-directory -j 2 fault-packages .venv/installed
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
 	@$(PYTEST) --durations=10 -m "essential or $(FAST)" $(ARGS)

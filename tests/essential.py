@@ -1,8 +1,9 @@
 """`make test` runs the fast tests and these, which cover each promise on real servers at least once.
 
 An entry is a file, or the beginning of a test's id. `make test-all` runs all other tests. The gate's soak
-run adds partitions, clones, automatic backups and their restores, a switchover under load, and writes in
-another time zone, so these need not.
+run adds partitions, clones, full and differential backups and their restores, a switchover and reloads under
+load, commits that lose their leader, logins after a `GRANT`, reads beside heavy work, and writes in another
+time zone, so these need not.
 """
 
 PROMISES = {
@@ -15,7 +16,6 @@ PROMISES = {
         "end_to_end/test_data.py::test_ddl_in_all_forms",
         "end_to_end/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
-        "end_to_end/damage/test_unsafe_ddl.py::test_tables_that_are_filled",
     ],
     "No event runs twice, and no sequence repeats a value": [
         "replication/mariadb/test_event_record_mariadb.py::test_takeover_adds_the_logs_statements",
@@ -36,16 +36,13 @@ PROMISES = {
     ],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
-        "differential/test_second_tries.py::test_read_among_commits_ddl_and_kills_runs_as_on_one_mariadb",
         "end_to_end/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "end_to_end/test_clients_that_leave.py",
         "proxy/session/test_stalls.py::test_client_that_stalls_loses_its_session_and_its_locks[follower]",
     ],
     "A client learns what became of its commit": [
-        "end_to_end/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[autocommit]",
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
-        "end_to_end/test_linked_sessions.py::test_write_that_waits_for_a_lock",
     ],
     "A KILL QUERY reaches its statement, and the node's own interruption does no harm": [
         "proxy/session/test_kill_at_every_step.py",
@@ -58,7 +55,6 @@ PROMISES = {
     "A failover takes seconds": [
         "end_to_end/failover/test_quick_failover.py::test_old_leader_that_returns",
     ],
-    "A reload costs no client an error": ["end_to_end/test_reload.py::test_reloads_under_load"],
     "A rolling restart fails no request": [
         "end_to_end/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
     ],
@@ -91,12 +87,7 @@ PROMISES = {
         "end_to_end/reads/test_transaction_reads.py::test_snapshot_has",
         "end_to_end/reads/test_deferred_locks.py::test_statement_that",
         "end_to_end/reads/test_fresh_reads.py::test_read_sees",
-        "end_to_end/test_linked_sessions.py::test_standalone_proxy_sees_each_write",
         "proxy/backend/test_gates.py",
-        "end_to_end/reads/test_fresh_reads.py::test_other_tables_are_read",
-        "end_to_end/reads/test_unconfirmed_reads.py::test_node_without_a_leader",
-        "end_to_end/reads/test_fresh_access.py::test_login_after_an_account_statement",
-        "end_to_end/reads/test_fresh_access.py::test_use_and_set_role",
         "end_to_end/reads/test_locked_tables.py::test_long_report",
         "faults/test_visible_commits.py::test_commit_is_not_announced",
         "end_to_end/reads/test_locked_tables.py::test_read_that_was_routed",
@@ -126,7 +117,6 @@ PROMISES = {
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
     "A backup becomes a new cluster": ["end_to_end/backups/test_backup.py::test_backup_under_writers"],
-    "A differential backup is restored": ["end_to_end/backups/test_backup_now.py::test_differential_backup"],
     "A mistake is undone, and later changes stay": [
         "end_to_end/undo/test_undo_command.py::test_wrong_transaction"
     ],
