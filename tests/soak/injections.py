@@ -192,6 +192,10 @@ class Injections:
         lately = Period(began=period.began - WORKERS_SECONDS, ended=period.ended)
         return bool(self.on_leader(lately) or self.on(node, lately) or self.stalled_seconds(lately, node))
 
+    def on_released_leader(self, period: Period) -> list[Injection]:
+        """Return the faults that may have changed the leader from or to the member of the last release."""
+        return [each for each in self.on_leader(period) if self.shape.released in each.leaders]
+
     def on_data_of(self, node: int, period: Period) -> list[Injection]:
         """Return the faults that may have left a member's data behind or in doubt."""
         return self.on(node, period) or [each for each in self.upheaval(period) if node in each.leaders]

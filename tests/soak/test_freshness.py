@@ -64,3 +64,22 @@ def test_excused_reads_do_not_count_towards_the_least_that_must_be_checked():
     assert not judge(reads, faults).lacking([LEADER])
     assert judge(reads, faults).lacking([LEADER, FOLLOWER])
     assert judge(reads, with_release(faults, LEADER)).lacking([LEADER]) == ["view through node-1"]
+
+
+@pytest.mark.parametrize(
+    ("released", "hit", "successor", "excused"),
+    [
+        (LEADER, LEADER, OTHER, True),
+        (OTHER, LEADER, OTHER, True),
+        (FOLLOWER, LEADER, OTHER, False),
+        (LEADER, FOLLOWER, LEADER, False),
+        (None, LEADER, OTHER, False),
+    ],
+)
+def test_wrong_session_state_needs_a_change_of_leader_from_or_to_the_last_release(
+    released, hit, successor, excused
+):
+    faults = with_release(faults_of((Harm.ENDED, hit)), released)
+    faults.note_leader(successor, at=17)
+    assert bool(faults.on_released_leader(read())) == excused
+    assert not faults.on_released_leader(read(began=31))

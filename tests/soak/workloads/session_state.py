@@ -51,9 +51,18 @@ class SessionState(Workload):
         self._tokens = itertools.count(1)
         self._holds: list[tuple[int, Period]] = []
         """Through each of these nodes a client has held the mutex for all of a period, by its responses."""
+        self._wrong: list[tuple[Period, str]] = []
+        """These steps have met wrong state. They are judged later, when the soak knows who has led."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        self._session.part(client, chance)
+        began = time.time()
+        try:
+            self._session.part(client, chance)
+        except AssertionError as error:
+            if self.stage.cluster.shape.released is None:
+                raise
+            self.stage.timeline.tell(self.name, what := f"{error}, through node-{last_attempt().node}")
+            self._wrong.append((Period(began=began, ended=time.time()), what))
 
     def judge(self, error: Exception) -> None:
         """Let any fault since the login explain error 1927, which comes only when the state is needed."""
@@ -63,7 +72,16 @@ class SessionState(Workload):
         self.stage.availability.on_error(self.name, error.args, attempt, self.RISKS)
 
     async def check(self, leader: int) -> None:
-        holds = [each for each in self._holds if not self.stage.faults.may_read_old_rows(*each)]
+        # A leader of 0.7.0 cannot say which state a stored program sets or needs.
+        faults = self.stage.faults
+        for period, what in self._wrong:
+            assert faults.on_released_leader(period), what
+            self.stage.availability.count("wrong session state", "a leader of the last release")
+        holds = [
+            (node, hold)
+            for node, hold in self._holds
+            if not (faults.may_read_old_rows(node, hold) or faults.on_released_leader(hold))
+        ]
         for one, other in itertools.pairwise(sorted(holds, key=lambda each: each[1].began)):
             assert not one[1].overlaps(other[1]), f"two sessions have held one named lock: {one}, {other}"
 
