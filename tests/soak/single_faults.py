@@ -40,12 +40,14 @@ class Single:
         leads: The fault hits the leader, and otherwise a voting follower.
         promised_seconds: By the manual, the other nodes' writes pause for no longer, if it says.
         ends_node: The member that is never ended alone must be spared.
+        spares_released: So must the member of the last release, which is known to fail here.
     """
 
     strike: Callable[[Faults, int], AbstractAsyncContextManager]
     leads: bool
     promised_seconds: float | None
     ends_node: bool = False
+    spares_released: bool = False
 
 
 async def wait_settled(stage: Stage) -> int:
@@ -128,7 +130,10 @@ ROTATING = {
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
-    "killed-read": Single(strike=bad_clients.killed_statement, leads=False, promised_seconds=3),
+    # The proxy of 0.7.0 takes such a KILL for the loss of its server, and runs the read again.
+    "killed-read": Single(
+        strike=bad_clients.killed_statement, leads=False, promised_seconds=3, spares_released=True
+    ),
 }
 SINGLES = SILENCES | ROTATING
 
@@ -148,6 +153,7 @@ async def strike_alone(name: str, faults: Faults, probes: Probes, chance: random
     single, stage, shape = SINGLES[name], faults.stage, faults.stage.cluster.shape
     spared = [shape.learner]
     spared += [shape.veteran] if single.ends_node else []
+    spared += [shape.released] if single.spares_released else []
     order = chance.sample(shape.servers, len(shape.servers))
 
     def victims(leader: int) -> list[int]:
