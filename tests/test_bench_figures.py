@@ -167,28 +167,28 @@ def quotations() -> dict[str, list[str]]:
     )
     delay = saved["Slower disks"]["delays"][-1]
     slow = min(headlines.in_brackets(row[-1]) for row in rows_of("Slower disks") if "oltp_insert" in row[0])
-    capacity, small = (saved[heading] for heading in (results.CAPACITY, results.COMMITS))
-    releases = [re.findall(r"WolfScale (\S+)", each["run"])[0] for each in (capacity, small)]
-    processors = {each.get("cpu", saved[results.SET_UP]["cpu"]) for each in (capacity, small)}
+    capacity, headings = saved[results.CAPACITY], (results.CAPACITY, results.COMMITS, results.PAUSES)
+    runs = sorted({saved[heading]["run"] for heading in headings})
+    releases = " and ".join(re.findall(r"WolfScale (\S+)", run)[0] for run in runs)
+    origin = f"figures are from {'one run' if len(runs) == 1 else 'runs'} of {releases}"
     return {
         results.README: [
             f"carried {headlines.on_both_hosts(capacity)['point select']} times one server's point selects",
-            f"the table is of {releases[0]}, and the small commits are of {releases[1]}"
-            + (" on another processor." if len(processors) > 1 else "."),
+            origin,
             f"Small commits reach {lowest} to {highest} of one server's rate",
             f"about {killed:.0f} s when the leader is killed",
             f"about {stopped:.0f} s when it stops responding",
             f"reached {commits} of that server's rate",
-            f"they reached {max(writes):.0%} or less",
             f"about {killed:.0f} s if the leader's process is killed",
             f"about {stopped:.0f} s if its machine stops responding",
             f"{failover:.0f} s after an `UPDATE` of a tenth of a {size} table",
         ],
         results.COMPARISON: [
+            origin,
             f"took {delay} ms longer, WolfScale reached about {round(slow, 1):.0%}",
             f"an estimated {round(saved[results.COMMITS]['commit_rate'], -3):,.0f} commits a second",
             f"`node`, reads reached {reads[0]:.0%} of the single server's rate",
-            f"and writes only {writes[0]:.0%}",
+            f"rate, and writes {writes[0]:.0%}",
             f"`session`, reads reached {reads[1]:.0%} and writes {writes[1]:.0%}",
             f"a tenth of a {size} table stopped other writers for {update:.0f} s",
             f"right after it, writes stopped for {failover:.0f} s",
