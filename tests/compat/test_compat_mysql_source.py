@@ -209,7 +209,8 @@ async def test_import_follows_mysql_through_migrations_a_restart_and_a_lost_lead
             mysql.execute("ALTER TABLE shop.j MODIFY v LONGTEXT")
             password = "--password-file", str(tmp_path / "password")
             await wolfscale("account", "create", "boss", "--superuser", *password, *config_of(cluster, 1))
-            with cluster.clients.connect(1, user="boss", password=PASSWORD) as boss:
+            # PyMySQL would send the password in Latin-1.
+            with cluster.clients.connect(1, user="boss", password=PASSWORD.encode()) as boss:
                 boss.query(re.findall(r"SET GLOBAL sql_mode = .*", said)[0])
             with Shoppers(mysql.port) as shoppers:
                 code, said = await run_import(cluster, 1, "start", *arguments, str(tmp_path / "password"))
