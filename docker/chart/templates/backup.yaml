@@ -13,6 +13,11 @@ data:
     [node]
     id = "{{ $pod }}"
     data_dir = "/var/lib/wolfscale"
+
+    # Only the node's status shows that its MariaDB is no current replica, whose backup is refused.
+    [api]
+    bind_address = "{{ $pod }}.{{ include "wolfscale.domain" . }}:8080"
+    tokens_file = "/etc/wolfscale/tokens/api-tokens"
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -58,6 +63,7 @@ spec:
                 - { name: data, mountPath: /var/lib/wolfscale } # a slow claim makes the backup spool there
                 - { name: backup, mountPath: /backup }
                 - { name: configuration, mountPath: /etc/wolfscale/backup, readOnly: true }
+                - { name: tokens, mountPath: /etc/wolfscale/tokens, readOnly: true }
                 {{- include "wolfscale.mounts" . | nindent 16 }}
           volumes:
             - name: data
@@ -67,5 +73,7 @@ spec:
                 claimName: {{ required "set backup.claim to the PersistentVolumeClaim for the backups" .Values.backup.claim | quote }}
             - name: configuration
               configMap: { name: {{ $name }}-backup }
+            - name: tokens
+              secret: { secretName: {{ include "wolfscale.tokensName" . | quote }}, defaultMode: 288 }
             {{- include "wolfscale.volumes" . | nindent 12 }}
 {{- end }}
