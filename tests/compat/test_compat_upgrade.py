@@ -1,6 +1,7 @@
 """The last release is upgraded node by node under writers, and every release after a stop of all nodes."""
 
 import shutil
+from contextlib import nullcontext
 from functools import partial
 
 import pytest
@@ -13,7 +14,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.held_alters import HAS_TWO_PHASES
 from tests.support.mariadb import scratch_directory
-from tests.support.releases import RELEASED, source_of, version_of
+from tests.support.releases import RELEASED, version_of
 from tests.support.waiting import until
 from wolfscale import __version__
 from wolfscale.api.client import fetch_diagnosis
@@ -149,12 +150,10 @@ async def test_clone_between_versions_is_complete(commit, old, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     plan = ClusterPlan.with_free_ports(directory / "cluster", nodes=2)
     cluster = DemoCluster(plan, access=admin_connection_info)
-    launch, source = cluster.launch, source_of(commit)
+    launch = cluster.launch
 
     def launch_its_version(number, **options):
-        with monkeypatch.context() as released:
-            if number == old:
-                released.setenv("PYTHONPATH", str(source))
+        with running_release(commit) if number == old else nullcontext():
             launch(number, **options)
 
     monkeypatch.setattr(cluster, "launch", launch_its_version)
