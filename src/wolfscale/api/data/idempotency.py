@@ -93,9 +93,9 @@ async def claim(session: SqlSession, key: RetryKey) -> bytes | None:
         if error.errno != DUPLICATE:
             raise
     await session.query("ROLLBACK")
-    found = await session.execute(
-        Bound(f"SELECT request_hash, response FROM {TABLE} WHERE idempotency_key = ?", [key.key.encode()])
-    )
+    # Retries take turns. After a plain read, `innodb_snapshot_isolation` would let only one change the row.
+    read = f"SELECT request_hash, response FROM {TABLE} WHERE idempotency_key = ? FOR UPDATE"
+    found = await session.execute(Bound(read, [key.key.encode()]))
     if not found.rows:
         # The row expired and was purged between the two statements.
         raise Problem(409, "in_progress", "the key has just expired: try again", headers=RETRY_AFTER)
