@@ -68,8 +68,7 @@ def test_every_character_has_the_lower_case_and_the_weights_of_the_server(cursor
     assert [letter for letter in general if loose(letter) != loose(general[letter])] == []
     if rows(cursor, "SHOW COLLATION LIKE 'utf8mb3_general1400_as_ci'"):
         newer = weights(cursor, "utf8mb3_general1400_as_ci")
-        # A newer Python knows letters that Unicode 14 lacks.
-        assert [letter for letter in newer if upper_case(letter) != upper_case(newer[letter])] == []
+        assert [letter for letter in newer if upper_case(letter) != newer[letter]] == []
 
 
 @pytest.mark.mariadb

@@ -30,6 +30,8 @@ _has_upper_case = re.compile(
     "\u04d1-\u04f5\u04f9\u0561-\u0586\u1e01-\u1ef9\u1f00-\u1ff3\u2170-\u217f\u24d0-\u24e9\uff41-\uff5a]"
 ).match
 """These are the ranges in which utf8mb3_general_ci knows the other case of a letter."""
+_NEWER_CAPITALS = "\u1c89\ua7cb\ua7cc\ua7ce\ua7d2\ua7d4\ua7da\ua7dc"
+"""Python knows these, but Unicode 14, which utf8mb3_general1400_as_ci follows, does not."""
 _loses_accents = re.compile("[\u00c0-\u0233\u0386-\u0418\u041a-\u0438\u043a-\u04f9\u1e00-\u1ffc]").match
 _OWN_WEIGHTS = {"ß": "S", "\u03f2": "\u03a3"}
 _ASCII_UPPER = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
@@ -50,7 +52,8 @@ class _Table(dict[int, str]):
 
 
 def _upper(letter: str) -> str:
-    return next(each for each in (letter.upper(), letter.title(), letter) if len(each) == 1)
+    upper = next(each for each in (letter.upper(), letter.title(), letter) if len(each) == 1)
+    return letter if upper in _NEWER_CAPITALS else upper
 
 
 def _lower(letter: str) -> str:
