@@ -192,6 +192,8 @@ async def test_statement_with_any_ending_has_its_plain_outcome_and_its_tag_is_lo
         raw_client(proxy) as client,
         await servers.primary.connect(database="demo", capabilities=MODERN_CLIENT) as direct,
     ):
+        # The statement that goes with the login is sent before the server's version is known.
+        await run(client, "DELETE FROM plain")
         for ending in endings:
             sql = f"INSERT INTO plain VALUES (1){ending}".encode()
             expected = await outcome(RawClient(direct), sql)
