@@ -166,6 +166,7 @@ The variable is 0 or 1 before 12.0, and then OFF, ON, NO_LOCK or NO_LOCK_NO_ADMI
 NOT_EVERYWHERE = frozenset(
     {
         "binlog_alter_two_phase",  # since 10.8
+        "binlog_legacy_event_pos",  # since 11.4
         "binlog_storage_engine",  # since 12.3
         "innodb_snapshot_isolation",  # since 10.6.18, 10.11.8 and 11.4.2
         "wsrep_on",  # in servers built with Galera

@@ -94,6 +94,12 @@ class EventHeader:
     flags: int
 
 
+def length_in_file(header: EventHeader, begin: int) -> int:
+    """Return the length that an event had in its binlog file, where it began at the given offset."""
+    # Without `binlog_legacy_event_pos`, which 0.7.0 did not set, most events of a transaction have no end.
+    return (header.end_position - begin) % HEADER_POSITIONS if header.end_position else header.length
+
+
 def parse_header(data: bytes | bytearray | memoryview, offset: int = 0) -> EventHeader:
     """Parse the event header at `offset`.
 

@@ -12,6 +12,7 @@ from wolfscale.mysql.binlog.header import (
     HEADER_BYTES,
     HEADER_POSITIONS,
     EventType,
+    length_in_file,
     parse_header,
     with_body,
 )
@@ -48,9 +49,11 @@ class Padding:
             for begins, part in parts:
                 if begins:
                     header = parse_header(part)
-                    if end is not None:
-                        self._excess += header.length - (header.end_position - end) % HEADER_POSITIONS
-                    end = header.end_position
+                    if end is None:
+                        end = header.end_position - header.length
+                    written = length_in_file(header, end)
+                    self._excess += header.length - written
+                    end += written
                     missing = header.length if self._excess and header.type == EventType.ANNOTATE_ROWS else 0
                 if not missing:
                     ready.append(part)

@@ -10,7 +10,7 @@ from itertools import pairwise
 import trio
 
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
-from wolfscale.mysql.binlog.header import HEADER_POSITIONS, parse_header
+from wolfscale.mysql.binlog.header import HEADER_POSITIONS, length_in_file, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.errors import ServerError
@@ -166,7 +166,7 @@ async def _events_before(reader: GroupReader, offset: int, *, after: int) -> int
     count, end = 0, after
     for parts in split_events(reader.bodies(groups[0])):
         for header in (parse_header(part) for begins, part in parts if begins):
-            begin, end = end, end + (header.end_position - end) % HEADER_POSITIONS
+            begin, end = end, end + length_in_file(header, end)
             if end > offset:
                 # Only the Gtid event is certain to have the length that it had in the file.
                 return count if (begin if count else end - header.length) == offset else None

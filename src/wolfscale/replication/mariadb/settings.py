@@ -128,6 +128,9 @@ SETTINGS: tuple[Setting, ...] = (
         name="binlog_row_image", value="FULL", reason="a row without a key is found by all of its columns"
     ),
     Setting(name="binlog_checksum", value="CRC32", reason="capture and feed check every event"),
+    _on(
+        "binlog_legacy_event_pos", "the log changes the length of some events, so each must say where it ends"
+    ),
     _off("log_bin_compress", "the node's log compresses whole batches, which is better and done once"),
     _off("encrypt_binlog", "the node reads the end of the binlog after a crash", dynamic=False),
     _off(TWO_PHASE_ALTER, "the node switches it on while all members can run an ALTER beside the leader"),
