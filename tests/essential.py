@@ -81,6 +81,7 @@ PROMISES = {
         "proxy/session/test_same_packets.py",
         "proxy/session/test_session.py",
         "proxy/execution/test_prepared.py",
+        "proxy/state/test_character_sets_mariadb.py::test_collations_are_those_of_a_plain_server[utf8mb4_bin",
     ],
     "Reads see what their level promises": [
         "end_to_end/reads/test_transaction_reads.py::test_reads_and_writes_share",

@@ -22,7 +22,6 @@ from wolfscale.proxy.sql.variable_names import (
     is_charset_independent,
     name_of,
     quoted,
-    utf8_around,
     variable_names,
 )
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -144,10 +143,6 @@ def test_name_that_is_not_ascii_is_the_servers_and_told_in_utf8() -> None:
     )
     assert variables.assignments() == [b"SET @`A`=1"]
     assert variables.assignments_in_utf8() == ["SET @`\u00e9`=_latin1 X'e9' COLLATE latin1_bin".encode()]
-    assert utf8_around(b"gbk") == (
-        b"\x03SET character_set_client=utf8mb4",
-        b"\x03SET character_set_client=gbk",
-    )
 
 
 def _kept(*names: str) -> list[UserVariable]:

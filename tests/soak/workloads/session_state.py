@@ -9,6 +9,7 @@ from dataclasses import replace
 from tests.soak.attempts import last_attempt
 from tests.soak.excuses import Risks
 from tests.soak.injections import Period
+from tests.soak.workloads import packets
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -16,6 +17,7 @@ from tests.support.cluster.proxy import rows
 SESSION_ENDED = 1927
 TENANTS = 5
 _UPSERT = "INSERT INTO orders (page) VALUES ('shop') ON DUPLICATE KEY UPDATE visits = visits + 1"
+_IGNORES_CASE = {"utf8mb4_bin": 0, "utf8mb4_unicode_ci": 1}
 _WORK_UNDER_LOCK = ("SELECT 1", "SELECT COUNT(*) FROM all_notes", "DO 0")
 
 
@@ -23,7 +25,8 @@ class SessionState(Workload):
     """Each client keeps to one kind of state, so that no other loss ends its session first.
 
     A function chooses the tenant of a view. LAST_INSERT_ID() finds the order of a procedure. A named lock is
-    a mutex for two clients. Each pauses between setting its state and using it, so that faults fall there.
+    a mutex for two clients. A prepared statement's parameter has the collation of the last SET NAMES. Each
+    pauses between setting its state and using it, so that faults fall there.
     """
 
     SCHEMA = (
@@ -40,13 +43,19 @@ class SessionState(Workload):
         "CREATE DEFINER = app FUNCTION take() RETURNS INT NO SQL RETURN GET_LOCK('mutex', 0)",
     )
     DATABASE = "sessions"
-    CLIENTS = 4
+    CLIENTS = 5
     RISKS = Risks(failover={1180, 1317, SESSION_ENDED})
     """The writes use autocommit, and a CALL is not looked up in the log."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
-        self._parts = (self._serve_tenant, self._place_order, self._hold_mutex, self._hold_mutex)
+        self._parts = (
+            self._serve_tenant,
+            self._place_order,
+            self._hold_mutex,
+            self._hold_mutex,
+            self._compare,
+        )
         self._session = threading.local()
         self._tokens = itertools.count(1)
         self._holds: list[tuple[int, Period]] = []
@@ -112,6 +121,16 @@ class SessionState(Workload):
         self._pause(chance)
         found = rows(client, "SELECT token FROM orders WHERE id = LAST_INSERT_ID()")
         assert found == [(token,)], f"LAST_INSERT_ID() has found the order {found} in place of {token}"
+
+    def _compare(self, client: Client, chance: random.Random) -> None:
+        earlier, later = chance.sample(sorted(_IGNORES_CASE), 2)
+        rows(client, f"SET NAMES utf8mb4 COLLATE {earlier}")
+        statement = packets.prepare(client, "SELECT COLLATION(?) LIKE '%ci', 'a' = 'A'")
+        rows(client, f"SET NAMES utf8mb4 COLLATE {later}, sql_mode = CONCAT(@@sql_mode, '')")
+        self._pause(chance)
+        found = packets.execute(client, statement, b"a")
+        packets.close(client, statement)
+        assert found == [(_IGNORES_CASE[later], _IGNORES_CASE[earlier])], f"{later} has compared as {found}"
 
     def _hold_mutex(self, client: Client, chance: random.Random) -> None:
         if rows(client, chance.choice(("SELECT GET_LOCK('mutex', 0)", "SELECT take()"))) != [(1,)]:

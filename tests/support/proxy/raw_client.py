@@ -78,7 +78,12 @@ def execution(statement: int, values: Sequence[bytes], *, types: bool = True, fl
 
 @asynccontextmanager
 async def raw_client(
-    proxy: Cluster, capabilities: int = MODERN_CLIENT, *, user: str = "app", password: str = PASSWORD
+    proxy: Cluster,
+    capabilities: int = MODERN_CLIENT,
+    *,
+    user: str = "app",
+    password: str = PASSWORD,
+    **options: object,
 ) -> AsyncIterator[RawClient]:
     """A logged-in raw client of the proxy."""
     connection = await Connection.connect(
@@ -88,6 +93,7 @@ async def raw_client(
         port=proxy.address[1],
         database="demo",
         capabilities=capabilities,
+        **options,
     )
     try:
         yield RawClient(connection)

@@ -22,7 +22,9 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES, Timeouts
 from wolfscale.proxy.backend.tracked_variables import (
     ASK_MISREPORTED,
+    CARRIER,
     CHECKS,
+    REPORT_CHARACTER_SET,
     by_usual_names,
     misreported_variables,
     setup_statement,
@@ -75,6 +77,7 @@ class BackendConnection:
         closed: the connection broke or was closed.
         is_lent: a task other than the session's is using the connection.
         variables: the tracked session variables, as the server last reported them.
+        carried: the last text that the server has reported in `CARRIER`.
         timeouts: the timeouts among those variables.
         last_gtid: the newest GTID that the server reported.
         committed_before: the newest GTID sequence known to be in the log when the current command was sent.
@@ -117,6 +120,7 @@ class BackendConnection:
         self.deferred: tuple[bytes, ...] = ()
         self.closed = self.is_lent = False
         self.variables: dict[bytes, bytes] = {}
+        self.carried = b""
         self.timeouts = Timeouts()
         self.last_gtid = ""
         self.committed_before = 0
@@ -246,7 +250,7 @@ class BackendConnection:
         self.deferred = ()
         first = _QUERY + NO_ROWS if identity is None else identity_check(identity)
         tracking = _QUERY + setup_statement(self.version, read_only=not self.leader, has_galera=has_galera)
-        commands = (first, *(() if has_galera else (_CLEAR_ERROR,)), tracking, *settings)
+        commands = (first, _QUERY + REPORT_CHARACTER_SET if has_galera else _CLEAR_ERROR, tracking, *settings)
         try:
             results = await self.run_all(
                 commands if self.reports_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
@@ -264,6 +268,7 @@ class BackendConnection:
                 raise ConnectionLost("a pooled connection differs from a new one in its account or limits")
             if not self.reports_each_option:
                 self.variables |= misreported_variables(results[len(commands)][0])
+        self.variables[b"character_set_client"] = self.carried
         self.statement_ids.clear()
         self.types_sent.clear()
 
@@ -450,6 +455,7 @@ class BackendConnection:
     def keep_variables(self, told: Mapping[bytes, bytes]) -> None:
         """Store reported variables, and update the timeouts from them."""
         self.variables.update(by_usual_names(told))
+        self.carried = told.get(CARRIER) or self.carried
         if not _TIMEOUT_NAMES.isdisjoint(told):
             self.timeouts = Timeouts.of(self.variables)
 

@@ -29,9 +29,16 @@ LEFT_BY_PROGRAMS = (
 A procedure may set them for its caller, so they must be restored on the next leader. `max_statement_time` is
 left out, because tracking it would change the status in the response to SET STATEMENT.
 """
+CARRIER = b"default_master_connection"
+"""The proxy assigns a text to this variable, which no client of a cluster needs, to have the text reported.
+
+Unlike a SELECT, that keeps FOUND_ROWS(), and works with an expired password.
+"""
+EMPTY_CARRIER = CARRIER + b"=X''"
 _OURS = ",".join(
     (
         "last_gtid,sql_mode,sql_auto_is_null,default_storage_engine",
+        CARRIER.decode(),
         *LEFT_BY_PROGRAMS,
         *sorted(name.decode() for name in CHANGES_OF_COMMITS),
         *TIMEOUT_VARIABLES,
@@ -62,6 +69,11 @@ KEEP_TRACKING = (
     f"IF(VERSION()<'{_ISOLATION_SINCE}','tx_isolation','transaction_isolation')))"
 ).encode()
 """This statement restores the proxy's tracking after a client sets `session_track_system_variables`."""
+REPORT_CHARACTER_SET = b"SET session_track_system_variables='%b', %b=@@character_set_client" % (
+    CARRIER,
+    CARRIER,
+)
+"""This statement precedes the setup. Setting the variable to itself would reset a collation."""
 
 
 @functools.lru_cache(maxsize=16)
@@ -84,7 +96,7 @@ def setup_statement(version: Version, *, read_only: bool, has_galera: bool) -> b
     # The server reports only changes, so set these variables to themselves to have them reported once.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "
-        "sql_mode=@@sql_mode, character_set_client=@@character_set_client, time_zone=@@time_zone, "
+        f"{EMPTY_CARRIER.decode()}, sql_mode=@@sql_mode, time_zone=@@time_zone, "
         "sql_auto_is_null=@@sql_auto_is_null, default_storage_engine=@@default_storage_engine, "
         f"{prefix}_isolation=@@{prefix}_isolation, "
         + ", ".join(f"{name}=@@{name}" for name in TIMEOUT_VARIABLES)

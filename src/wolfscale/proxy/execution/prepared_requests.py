@@ -4,7 +4,7 @@ Each connection has its own id for a statement. A client sends parameter types o
 so the proxy keeps them for connections that have not received them.
 """
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from wolfscale.mysql.binlog.statement_tag import tagged
@@ -12,6 +12,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
 from wolfscale.mysql.prepared_commands import BULK_SEND_TYPES, with_statement_id
+from wolfscale.proxy.backend.character_sets import switch_to
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.backend.upload import LongRequest, Upload
@@ -22,6 +23,7 @@ from wolfscale.proxy.state.prepared_statement import Prepared, context_of
 EXECUTE_HEAD_BYTES = 10
 """In COM_STMT_EXECUTE, the command, statement id, flags and iteration count precede the NULL bitmap."""
 BULK_HEAD_BYTES = 7
+_SET_SQL_MODE = bytes((Command.QUERY,)) + b"SET sql_mode='%b'"
 
 
 class LongDataLost(ProxyError):
@@ -213,7 +215,12 @@ def _prepare_command(connection: BackendConnection, prepared: Prepared) -> bytes
 async def _prepared_context(connection: BackendConnection, prepared: Prepared) -> AsyncIterator[None]:
     """Temporarily restore the schema and variables under which the client prepared a statement."""
     now, schema = context_of(connection), prepared.journal.schema
-    there, back = _settings(prepared.variables, now), _settings(now, prepared.variables)
+    then = {**now, **prepared.variables}
+    collation = prepared.collation.name if prepared.collation.is_past else b""
+    there, back = await switch_to(connection, then[b"character_set_client"], collation)
+    if now[b"sql_mode"] != then[b"sql_mode"]:
+        there.append(_SET_SQL_MODE % then[b"sql_mode"])
+        back.append(_SET_SQL_MODE % now[b"sql_mode"])
     if prepared.schema and prepared.schema != schema:
         there.append(bytes((Command.INIT_DB,)) + prepared.schema)
         back.append(bytes((Command.INIT_DB,)) + schema)
@@ -229,12 +236,6 @@ async def _prepared_context(connection: BackendConnection, prepared: Prepared) -
                 await connection.run(back)
         except ServerError:
             connection.closed = True  # the session's schema was dropped; nothing may run in the other one
-
-
-def _settings(wanted: Mapping[bytes, bytes], now: Mapping[bytes, bytes]) -> list[bytes]:
-    """Return the SET commands for the variables whose current values differ from the wanted ones."""
-    changed = [name for name, value in wanted.items() if now.get(name) != value]
-    return [bytes((Command.QUERY,)) + b"SET %b='%b'" % (name, wanted[name]) for name in changed]
 
 
 def executed_in_place(data: bytes, prepared: Prepared, connection: BackendConnection) -> bytes | None:

@@ -2,9 +2,9 @@
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.proxy.backend.character_sets import switch_to
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import SettingsRefused
-from wolfscale.proxy.sql.variable_names import utf8_around
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
@@ -28,8 +28,8 @@ async def restore_settings(
             if pending:
                 await connection.run(pending)
             if in_utf8:
-                before, after = utf8_around(connection.variables.get(b"character_set_client", b""))
-                await connection.run((before, *in_utf8, after))
+                there, back = await switch_to(connection, b"utf8mb4")
+                await connection.run((*there, *in_utf8, *back))
         except ServerError as error:
             if error.errno == Errno.MUST_CHANGE_PASSWORD:
                 # Even USE fails until the password is changed, which may happen next. They are restored

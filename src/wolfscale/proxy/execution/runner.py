@@ -211,6 +211,8 @@ class Runner:
                 if statement.may_set_characteristics and not writer.tracks_characteristics:
                     await self.context.settings.track_characteristics(writer)
                     continue  # Its response may have added to the settings.
+                if self.context.settings.needs_collation(statement):
+                    await self.context.settings.save_collation(writer)
                 if writer.deferred:
                     await writer.run(())
                 if writer.forbidden_changes:
@@ -368,6 +370,8 @@ class Runner:
         if connection.deferred:
             await connection.run(())
         try:
+            if self.context.settings.needs_collation(statement):
+                await self.context.settings.save_collation(connection)
             payload = await request.payload_for(connection)
             done = await self._send(connection, statement, request, payload, sql, may_decline=may_decline)
         except ConnectionLost:

@@ -182,8 +182,10 @@ class StateChecks:
         counts = needs & COUNTS
         if asked := statement.asks and self._diagnostics.misplaced(writer) & statement.asks:
             counts |= {piece for ask, piece in _ASKED.items() if asked & ask}
-        is_up_to_date = writer.applied_settings == self._journal.last_number and (
-            writer.tracks_characteristics or not statement.may_set_characteristics
+        is_up_to_date = (
+            writer.applied_settings == self._journal.last_number
+            and (writer.tracks_characteristics or not statement.may_set_characteristics)
+            and not self._settings.needs_collation(statement)
         )
         if not counts or (is_up_to_date and self._diagnostics.is_whole_on(writer)):
             return statement, frozenset()

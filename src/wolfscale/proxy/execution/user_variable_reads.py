@@ -24,6 +24,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Column
+from wolfscale.proxy.backend.character_sets import switch_to
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS, is_tracked
 from wolfscale.proxy.execution.connections import Connections
@@ -40,7 +41,7 @@ from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT
 from wolfscale.proxy.sql.state_use import State
-from wolfscale.proxy.sql.variable_names import name_of, utf8_around
+from wolfscale.proxy.sql.variable_names import name_of
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import ASK_INSERT_IDS, ASK_USER_LOCKS, SettingsTracker
 from wolfscale.proxy.state.user_variable_values import (
@@ -53,7 +54,9 @@ from wolfscale.proxy.state.user_variable_values import (
 )
 
 _QUERY = bytes((Command.QUERY,))
-_REPORTED = tuple(name.lower() for name in sorted(NEEDED))
+_REPORTED = tuple(name.lower() for name in sorted(NEEDED - {"CHARACTER_SET_CLIENT"}))
+_ASK_CHARACTER_SET = select("@@character_set_client")
+"""Setting this variable to itself would reset a collation; see `character_sets`."""
 _ASK_SYNC_WAIT = select("@@wsrep_sync_wait")
 _LOST_ANYWAY = (
     Effect.TEMPORARY_TABLES
@@ -227,12 +230,8 @@ class UserVariableReads:
         if all(name.isascii() for name in names):
             return await writer.run((_QUERY + query,), columns)
         # SET changes the counts, but they are already saved, since only a listing yields non-ASCII names.
-        to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
-        try:
-            return await writer.run((to_utf8, _QUERY + query), columns)
-        finally:
-            if not writer.closed:
-                await writer.run((back,))
+        there, back = await switch_to(writer, b"utf8mb4")
+        return (await writer.run_all((*there, _QUERY + query, *back), columns))[len(there)]
 
     async def _list(self, writer: BackendConnection) -> bool:
         """List all user variables, and return whether FOUND_ROWS() and ROW_COUNT() were saved as well.
@@ -246,7 +245,7 @@ class UserVariableReads:
         # The program may have escaped `rewrites.fixed_variables`.
         values = {name: f"@@{name}" for name in names} | {"unique_checks": "1"}
         force_report = b"SET " + ", ".join(map("=".join, values.items())).encode()
-        queries = [list_query(), force_report, ASK_INSERT_IDS]
+        queries = [list_query(), force_report, ASK_INSERT_IDS, _ASK_CHARACTER_SET]
         if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)
         if has_mask := REPORTED_SYNC_WAIT in before:
@@ -267,6 +266,7 @@ class UserVariableReads:
         [(role, *counts), *rows], _, [(*_, last_id, next_id)], *others = results
         self._diagnostics.note_counts(*counts)
         self._settings.on_role(writer, role)
+        writer.variables[b"character_set_client"] = others.pop(0)[0][0] or b""
         if misreports:
             writer.keep_misreported(others.pop(0)[0])
         if has_mask:
@@ -275,7 +275,7 @@ class UserVariableReads:
         if has_mask and self._journal.sets(SYNC_WAIT):
             changed[REPORTED_SYNC_WAIT] = writer.variables[REPORTED_SYNC_WAIT]  # `before` may lack that SET
         if changed:
-            self._settings.on_hidden_changes(writer, changed)
+            await self._settings.on_hidden_changes(writer, changed)
         if others:
             self._settings.on_user_locks(others[0][0][2] != b"0")
         variables.on_listed([name_of(row[0] or b"") for row in rows])

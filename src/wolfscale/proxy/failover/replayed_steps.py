@@ -13,6 +13,7 @@ from wolfscale.common.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
+from wolfscale.proxy.backend.character_sets import switch_to
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.leader_opening import SET_INSERT_IDS
@@ -24,7 +25,6 @@ from wolfscale.proxy.failover.replayed_variables import ReplayedVariables, names
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind, Trait
 from wolfscale.proxy.sql.state_use import INSERT_ID, SEQUENCES
-from wolfscale.proxy.sql.variable_names import utf8_around
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.response_checksum import ResponseChecksum, Summary
@@ -179,11 +179,10 @@ class ReplayedSteps:
         context, writer = self._context, self._writer
         variables = context.journal.user_variables
         if checked is not None and len(rest := variables.known(without=checked.certain)):
-            statements = rest.assignments()
+            await self._inquiry.run(*rest.assignments())
             if in_utf8 := rest.assignments_in_utf8():
-                to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
-                statements += (to_utf8[1:], *in_utf8, back[1:])
-            await self._inquiry.run(*statements)
+                there, back = await switch_to(writer, b"utf8mb4")
+                await self._inquiry.run(*(each[1:] for each in there), *in_utf8, *(each[1:] for each in back))
         hidden = context.journal.hidden
         ids = hidden.insert_id, hidden.next_insert_id
         if INSERT_ID not in hidden.lost and ids != (self._insert_id or 0, 0):

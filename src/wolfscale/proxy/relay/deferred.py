@@ -15,7 +15,7 @@ from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.sql.set_statement import Assignment, Scope
+from wolfscale.proxy.sql.set_statement import NAMES, Assignment, Scope
 
 MAX_SET_BYTES = 48
 """A longer statement does more than set autocommit, or was typed by a person, and is not deferred."""
@@ -32,7 +32,6 @@ _sets_names = re.compile(
     re.IGNORECASE,
 ).fullmatch
 """Every server has these collations, so it accepts the statement."""
-_NAMES = Assignment(scope=Scope.CHARACTER_SET, name="NAMES", constant=True)
 _IN_UTF8 = {b"character_set_" + part: b"utf8mb4" for part in (b"client", b"connection", b"results")}
 _REPORTS_UTF8 = build_session_changes(SessionChanges(variables=_IN_UTF8))
 _QUERY = bytes((Command.QUERY,))
@@ -125,7 +124,7 @@ class Deferral:
             or not self._is_possible()
         ):
             return None
-        self._journal.add_settings((_NAMES,), sql)
+        self._journal.add_settings((NAMES,), sql)
         self._journal.note_applied(connection)
         connection.variables |= _IN_UTF8
         others = [each for each in connection.deferred if not _sets_names(each[1:])]

@@ -46,6 +46,7 @@ class Assignment:
     tokens: Sequence[Token] = ()
 
 
+NAMES = Assignment(scope=Scope.CHARACTER_SET, name="NAMES", constant=True)
 NAMES_VARIABLES = frozenset(
     {
         "CHARACTER_SET_CLIENT",

@@ -8,7 +8,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.mysql.constants import Command
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 
@@ -61,16 +60,6 @@ def name_of(listed: bytes) -> str:
     """
     name = listed.decode("utf-8", "replace")
     return name.upper() if name.isascii() else name
-
-
-def utf8_around(character_set_client: bytes) -> tuple[bytes, bytes]:
-    """Return the commands that switch character_set_client to UTF-8 and back, around the proxy's own SQL.
-
-    Args:
-        character_set_client: the session's current value.
-    """
-    query = bytes((Command.QUERY,)) + b"SET character_set_client="
-    return query + b"utf8mb4", query + (character_set_client or b"DEFAULT")
 
 
 def quoted(name: str) -> str:

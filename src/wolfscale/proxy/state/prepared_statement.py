@@ -10,7 +10,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.state.settings_journal import SettingsJournal
+from wolfscale.proxy.state.settings_journal import LiteralCollation, SettingsJournal
 
 _CONTEXT = (b"sql_mode", b"character_set_client")
 
@@ -38,6 +38,7 @@ class Prepared:
         cursor: the connection on which the statement's cursor is open.
         schema: the default schema when the client prepared the statement, or b"".
         variables: the sql_mode and character_set_client when the client prepared the statement.
+        collation: the collation_connection at that time.
     """
 
     sql: bytes
@@ -54,6 +55,7 @@ class Prepared:
     cursor: BackendConnection | None = None
     schema: bytes = b""
     variables: Mapping[bytes, bytes] = field(default_factory=dict)
+    collation: LiteralCollation = field(default_factory=LiteralCollation)
 
     @property
     def routed(self) -> Statement:
@@ -70,6 +72,7 @@ class Prepared:
         """Record the schema and variables at prepare time, which MariaDB keeps for the statement."""
         self.schema = self.journal.schema
         self.variables = context_of(connection)
+        self.collation = self.journal.literal_collation = self.journal.literal_collation or self.collation
 
 
 def context_of(connection: BackendConnection) -> dict[bytes, bytes]:

@@ -176,6 +176,19 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
+class LiteralCollation:
+    """The statements that were prepared under one collation_connection share this; their literals keep it.
+
+    Attributes:
+        name: the collation, or b"" until the proxy asks for it, before a statement that may change it.
+        is_past: whether the session may have another one by now.
+    """
+
+    name: bytes = b""
+    is_past: bool = False
+
+
+@dataclass(slots=True)
 class SettingsJournal:
     """The journal holds a session's settings as commands, in their original order.
 
@@ -186,6 +199,7 @@ class SettingsJournal:
         hidden: the state that stored programs may have set, and that no response shows.
         temporary_tables: the session's temporary tables.
         named_objects: the session's handlers, and the statements that it has prepared in SQL.
+        literal_collation: the present collation_connection, if a statement has been prepared under it.
     """
 
     effects: Effect = Effect.NONE
@@ -194,6 +208,7 @@ class SettingsJournal:
     hidden: HiddenState = field(default_factory=HiddenState)
     temporary_tables: TemporaryTables = field(default_factory=TemporaryTables)
     named_objects: NamedObjects = field(default_factory=NamedObjects)
+    literal_collation: LiteralCollation | None = None
     _entries: dict[frozenset[str], Entry] = field(default_factory=dict)
     _has_variables_from: int = 0
 
@@ -226,6 +241,8 @@ class SettingsJournal:
         names = names_of(assignments)
         if names & NAMES_VARIABLES:
             self.user_variables.on_character_set()
+            if self.literal_collation is not None and self.literal_collation.name:
+                self.literal_collation.is_past, self.literal_collation = True, None
         if names:
             self._add(names, bytes((Command.QUERY,)) + sql, leader_only=is_leader_only(assignments))
 

@@ -17,6 +17,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_number
 from wolfscale.mysql.mariadb_versions import TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.own_queries import select
+from wolfscale.proxy.backend.character_sets import ask_collation, ask_names
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
 from wolfscale.proxy.cluster.consistency import SessionConsistency
@@ -25,7 +26,7 @@ from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT, SYNC_WAIT_NAMES, covers_reads
-from wolfscale.proxy.sql.set_statement import Assignment, Scope
+from wolfscale.proxy.sql.set_statement import NAMES, NAMES_VARIABLES, Assignment, Scope
 from wolfscale.proxy.sql.state_use import NAMED_LOCK, State
 from wolfscale.proxy.sql.variable_names import UserVariable, literal_variables
 from wolfscale.proxy.state.dialect import dialect
@@ -67,6 +68,9 @@ ASK_USER_LOCKS = select(
     reads_tables=True,
 )
 ASK_ROLE = select("CURRENT_ROLE()", "FOUND_ROWS()", "ROW_COUNT()")
+_ASK_CHARACTER_SETS = select(
+    "FOUND_ROWS()", "ROW_COUNT()", "@@character_set_client", "@@character_set_results"
+)
 _OFF = (["0"], ["OFF"], ["FALSE"], ["DEFAULT"])
 _NAMED = Effect.NAMED_STATEMENTS | Effect.HANDLERS
 _NO_STATE = (
@@ -122,6 +126,20 @@ class SettingsTracker:
             status |= _ANSI_QUOTES
         return status
 
+    def needs_collation(self, statement: Statement) -> bool:
+        """Return whether a statement may change the collation of prepared literals, which is yet unknown."""
+        collation = self.journal.literal_collation
+        if collation is None or collation.name:
+            return False
+        # The server restores the collation when a stored routine ends.
+        is_dynamic = statement.is_opaque and statement.calls is None
+        return is_dynamic or not NAMES_VARIABLES.isdisjoint(names_of(statement.assignments))
+
+    async def save_collation(self, connection: BackendConnection) -> None:
+        """Query and record the collation that the literals of the session's prepared statements have."""
+        assert self.journal.literal_collation is not None
+        self.journal.literal_collation.name = await ask_collation(connection)
+
     async def on_statement(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
         """Record what a statement has set, or what a multi-statement query set before it failed."""
         mode = self.mode  # the mode in which the statement was parsed
@@ -138,7 +156,7 @@ class SettingsTracker:
                 if _OWN_VARIABLES & variables.keys():
                     self.on_variables(connection)
                 if not statement.assignments:
-                    self._note_hidden_changes(connection, variables)
+                    await self._note_hidden_changes(connection, variables)
                 elif REPORTED_SYNC_WAIT in variables:
                     self._add_value(SYNC_WAIT, variables[REPORTED_SYNC_WAIT])
         status = connection.tracker.status
@@ -176,10 +194,10 @@ class SettingsTracker:
         if statement.effects & Effect.USER_LOCKS:
             self.journal.hidden.unread.add(NAMED_LOCK)  # A query for them would clear the error.
 
-    def on_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
+    async def on_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
         """Record the session variables that a stored program was found to have set."""
         self.on_variables(connection)
-        self._note_hidden_changes(connection, variables)
+        await self._note_hidden_changes(connection, variables)
 
     async def track_characteristics(self, writer: BackendConnection) -> bytes | None:
         """Have the leader report the transaction characteristics from now on, and return them."""
@@ -190,7 +208,7 @@ class SettingsTracker:
         changes.variables.pop(b"session_track_transaction_info", None)
         if changes.variables:
             # The response also tells what a stored program had set before its error.
-            self.on_hidden_changes(writer, changes.variables)
+            await self.on_hidden_changes(writer, changes.variables)
         return changes.transaction_characteristics
 
     async def _literals(self, sql: bytes, mode: LexerMode) -> list[UserVariable] | None:
@@ -309,7 +327,9 @@ class SettingsTracker:
 
     async def ask_values(self, connection: BackendConnection, variables: Set[str]) -> None:
         """Query and record the values of the session variables with these upper-case names."""
-        names = sorted(_variable_name(name, connection.version) for name in variables)
+        if variables & NAMES_VARIABLES:
+            await self._note_character_sets(connection)
+        names = sorted(_variable_name(name, connection.version) for name in variables - NAMES_VARIABLES)
         if names and not await self._ask_values(connection, names):
             # If a multi-statement query failed midway, one of the names may not be a variable at all.
             for name in names:
@@ -329,11 +349,29 @@ class SettingsTracker:
             self._add_value(name, b"0" if runs else value)
         return True
 
-    def _note_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
+    async def _note_character_sets(self, connection: BackendConnection) -> None:
+        """Query and record all that SET NAMES sets, since assigning one variable resets a collation."""
+        found_rows, row_count, client, results = await connection.ask(_ASK_CHARACTER_SETS)
+        self.on_counts(found_rows, row_count)
+        sql = b"SET " + await ask_names(connection, client or b"")
+        self.journal.add_settings((NAMES,), sql)
+        if results != client:
+            self._add_value("CHARACTER_SET_RESULTS", results)
+
+    async def _note_hidden_changes(
+        self, connection: BackendConnection, variables: dict[bytes, bytes]
+    ) -> None:
         """Add to the journal the variables that session tracking reports a stored program to have set."""
-        for name, value in variables.items():
-            if name != b"session_track_system_variables" and name not in WATCHED_VARIABLES:
-                self._add_value(name.decode("ascii", "replace").upper(), value)
+        changed = {
+            name.decode("ascii", "replace").upper(): value
+            for name, value in variables.items()
+            if name != b"session_track_system_variables" and name not in WATCHED_VARIABLES
+        }
+        if changed.keys() & NAMES_VARIABLES:
+            await self._note_character_sets(connection)
+        for name, value in changed.items():
+            if name not in NAMES_VARIABLES:
+                self._add_value(name, value)
         self.journal.note_applied(connection)
         if variables.get(b"unique_checks") == b"OFF":
             # This entry is run before the next statement; see `rewrites.fixed_variables`.
