@@ -120,13 +120,17 @@ async def test_counts_survive_the_questions_for_a_collation(servers: Pair) -> No
         assert client.first_value(await client.execute(changed)) == b"3"
 
 
-async def test_login_with_an_expired_password_keeps_its_collation(servers: Pair) -> None:
+@pytest.mark.parametrize(
+    "settings", ["NAMES latin1 COLLATE latin1_bin, sql_mode = @@sql_mode", "autocommit = 1"]
+)
+async def test_login_with_an_expired_password_keeps_its_collation(servers: Pair, settings: str) -> None:
     servers.create_account("expired", "PASSWORD EXPIRE")
     capabilities = MODERN_CLIENT | Capability.CAN_HANDLE_EXPIRED_PASSWORDS
     async with (
         cluster(servers) as proxy,
         raw_client(proxy, capabilities, user="expired", collation=LOGINS["latin1_bin"]) as client,
     ):
+        await run(client, f"SET {settings}".encode())
         await run(client, f"SET PASSWORD = PASSWORD('{PASSWORD}')".encode())
         assert await shown(client, await client.prepare(OF_TEXTS)) == [b"latin1_bin latin1_bin C3A9"] * 2
 

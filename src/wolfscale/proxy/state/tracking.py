@@ -13,6 +13,7 @@ from collections.abc import Callable, Set
 
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.ddl.table_engines import REPLICAS_ENGINE
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_number
 from wolfscale.mysql.mariadb_versions import TRANSACTION_VARIABLES, Version
@@ -351,7 +352,13 @@ class SettingsTracker:
 
     async def _note_character_sets(self, connection: BackendConnection) -> None:
         """Query and record all that SET NAMES sets, since assigning one variable resets a collation."""
-        found_rows, row_count, client, results = await connection.ask(_ASK_CHARACTER_SETS)
+        try:
+            found_rows, row_count, client, results = await connection.ask(_ASK_CHARACTER_SETS)
+        except ServerError as error:
+            # An expired password allows no query, and drivers send SET NAMES before it can be changed.
+            if error.errno == Errno.MUST_CHANGE_PASSWORD:
+                return
+            raise
         self.on_counts(found_rows, row_count)
         sql = b"SET " + await ask_names(connection, client or b"")
         self.journal.add_settings((NAMES,), sql)
