@@ -1,13 +1,10 @@
 """Parameters and literals have the collations of a plain MariaDB on each of a session's servers."""
 
-from contextlib import asynccontextmanager
-
 import pytest
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, raw_client
 from tests.support.seeds import chance_from
-from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability
 
 pytestmark = pytest.mark.mariadb
@@ -47,23 +44,6 @@ def programs(servers: Pair) -> None:
     )
 
 
-@asynccontextmanager
-async def plain_client(servers: Pair, collation: int):
-    connection = await Connection.connect(
-        user="app",
-        password=PASSWORD,
-        host="127.0.0.1",
-        port=servers.primary.port,
-        database="demo",
-        capabilities=MODERN_CLIENT,
-        collation=collation,
-    )
-    try:
-        yield RawClient(connection)
-    finally:
-        await connection.aclose()
-
-
 async def run(client: RawClient, sql: bytes) -> None:
     await client.command(b"\x03" + sql)
     assert client.tracker.error is None, sql
@@ -86,10 +66,12 @@ async def test_collations_are_those_of_a_plain_server(servers: Pair, login: str)
             switches_over = chance.random() < 0.5
             async with (
                 raw_client(proxy, collation=collation) as ours,
-                plain_client(servers, collation) as plain,
+                await servers.primary.connect(
+                    database="demo", capabilities=MODERN_CLIENT, collation=collation
+                ) as plain,
             ):
                 seen = []
-                for client in (ours, plain):
+                for client in (ours, RawClient(plain)):
                     early = await client.prepare(OF_TEXTS)
                     for sql in steps:
                         await run(client, sql.encode())

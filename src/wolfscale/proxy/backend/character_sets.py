@@ -2,10 +2,8 @@
 
 A string that is bound to a prepared statement has the collation that the login or the last SET NAMES named.
 No variable shows that collation, and any assignment to `character_set_client` resets it. The functions here
-leave FOUND_ROWS() and the connection's last response alone, and raise as `BackendConnection.run`.
+leave FOUND_ROWS() and the connection's status alone, and raise as `BackendConnection.run`.
 """
-
-import copy
 
 from wolfscale.mysql.constants import ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
@@ -25,8 +23,7 @@ _ONE_STRING = bytes((0, 1, ColumnType.VAR_STRING, 0, 1)) + b"a"
 
 async def ask_collation(connection: BackendConnection) -> bytes:
     """Return a connection's collation_connection, which not every server reports."""
-    await _carry(connection, _CARRY_COLLATION)
-    return connection.carried
+    return await _carry(connection, _CARRY_COLLATION)
 
 
 async def ask_names(connection: BackendConnection, character_set: bytes) -> bytes:
@@ -37,14 +34,15 @@ async def ask_names(connection: BackendConnection, character_set: bytes) -> byte
         character_set: its character_set_client.
     """
     try:
-        number = await _carry(connection, _CARRY_COLLATION, _CARRY_PARAMETER)
+        of_literals = await _carry(connection, _CARRY_COLLATION, _CARRY_PARAMETER)
     except ServerError as error:
         if error.errno != Errno.MAX_PREPARED_STMT_COUNT_REACHED:
             raise
         of_literals = of_parameters = connection.carried  # as after a login or SET NAMES
     else:
-        of_literals = connection.carried
-        of_parameters = await _collation_of_parameter(connection, number, of_literals)
+        of_parameters = await _collation_of_parameter(
+            connection, connection.tracker.statement_id, of_literals
+        )
     names = b"NAMES '%b'" % character_set
     if of_parameters.partition(b"_")[0] == character_set:
         names += b" COLLATE '%b'" % of_parameters
@@ -76,21 +74,20 @@ async def _collation_of_parameter(connection: BackendConnection, number: int, of
     execute, close = StatementExecute(number, parameters=_ONE_STRING).build(), StatementClose(number).build()
     try:
         # Only a parameter that needs no conversion keeps its own collation.
-        await _carry(connection, _SET_COLLATION % b"binary", execute, close, _SET_COLLATION % of_literals)
+        return await _carry(
+            connection, _SET_COLLATION % b"binary", execute, close, _SET_COLLATION % of_literals
+        )
     except ServerError as error:
         await connection.abort()
         raise ConnectionLost(f"the session's collation could not be restored: {error}") from error
-    return connection.carried
 
 
-async def _carry(connection: BackendConnection, *commands: bytes) -> int:
-    """Run commands that set `CARRIER`, empty it, and return the id of a statement that they prepare."""
+async def _carry(connection: BackendConnection, *commands: bytes) -> bytes:
+    """Run commands that set `CARRIER`, empty it, and return the text that it had."""
     # 0.7.0: a connection that such a leader has set up does not track the variable.
     tracking = () if CARRIER in connection.variables else (_QUERY + KEEP_TRACKING,)
     connection.carried = b""
-    tracker, connection.tracker = connection.tracker, copy.copy(connection.tracker)
-    try:
-        await connection.run((*tracking, *commands, _SET + EMPTY_CARRIER))
-        return connection.tracker.statement_id
-    finally:
-        connection.tracker = tracker
+    status = connection.tracker.status
+    await connection.run((*tracking, *commands, _SET + EMPTY_CARRIER))
+    connection.tracker.status = status
+    return connection.carried
