@@ -27,7 +27,8 @@ def trace(client: Client, number: int) -> None:
 
     def execute_traced(command: int, sql: str | bytes) -> None:
         nonlocal began, sent
-        if not client.server_status & SERVER_STATUS_IN_TRANS:
+        # SQLAlchemy rolls back twice before it raises the error of a transaction.
+        if not client.server_status & SERVER_STATUS_IN_TRANS and sql != "ROLLBACK":
             began = sent
         sent = time.time()
         _thread.last = number, began, sql if isinstance(sql, str) else sql.decode(errors="replace")
