@@ -164,6 +164,24 @@ async def test_replay_that_waits_for_a_lock_ends_when_the_barrier_opens(servers:
         assert errno_of(await client.query("COMMIT")) == 1213
 
 
+async def test_insert_whose_gap_another_replay_has_locked_first_gets_1213(servers: Pair) -> None:
+    waits = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {AS_SENT} LIKE 'INSERT INTO n %'"
+    async with session(servers) as (proxy, inserter), raw_client(proxy) as deleter:
+        await run(inserter, "BEGIN", LOCK, "INSERT INTO n VALUES (5, 'e')")
+        await run(deleter, "BEGIN", "DELETE FROM n WHERE id = 9")
+        await lose_leader(proxy)
+        async with await servers.primary.connect() as holder:
+            await holder.query("BEGIN")
+            await holder.query("SELECT v FROM demo.n WHERE id = 1 FOR UPDATE")
+            proxy.change(writable=True)
+            await until(lambda: proxy.listener.statistics.transactions_replayed == 1)
+        await until(lambda: servers.primary.execute(waits))
+        proxy.change(replaying=False)
+        assert errno_of(await inserter.query("COMMIT")) == 1213
+        await run(deleter, "COMMIT")
+        assert servers.primary.execute("SELECT MAX(id) FROM demo.n") == ((3,),)
+
+
 async def test_commit_that_was_under_way_and_misses_the_barrier_gets_1213(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
