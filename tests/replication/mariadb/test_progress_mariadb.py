@@ -185,7 +185,8 @@ async def test_lock_does_not_hide_a_write_that_waits_for_disk_space(write, state
             nursery.cancel_scope.cancel()
 
 
-async def test_slow_sync_after_ddl_has_as_long_as_a_probe_of_the_disk(monkeypatch) -> None:
+@pytest.mark.parametrize("statement", ["CREATE DATABASE app", "CREATE USER app"])
+async def test_slow_sync_after_ddl_has_as_long_as_a_probe_of_the_disk(statement, monkeypatch) -> None:
     monkeypatch.setattr(watchdog, "DISK_SECONDS", 5 * SECONDS)
     async with fresh_node() as node, trio.open_nursery() as nursery:
         await node.boot()
@@ -194,10 +195,11 @@ async def test_slow_sync_after_ddl_has_as_long_as_a_probe_of_the_disk(monkeypatc
             FlowControl(lambda: 0, lambda: None, now=0, sequence=0), sync=trio.sleep_forever
         )
         async with await primary.client() as client:
-            nursery.start_soon(_run, client, "CREATE DATABASE app")
-            began = await until(lambda: primary.capture.sync_began)
+            nursery.start_soon(_run, client, statement)
+            began, held_up = await until(lambda: primary.capture.sync_began), HeldUp()
+            # An account statement keeps its lock while it waits for the sync, and must not be blamed.
             with pytest.raises(BaseExceptionGroup) as raised:
-                await _watchdog(node, primary, HeldUp()).run()
+                await _watch_until_held_up(_watchdog(node, primary, held_up), held_up)
             assert raised.value.split(NoProgress)[1] is None
             assert trio.current_time() >= began + watchdog.DISK_SECONDS
             nursery.cancel_scope.cancel()

@@ -140,8 +140,8 @@ class Progress:
                 while self._captured() == seen:
                     with trio.move_on_after(POLL_SECONDS):
                         await self._capture.changes.wait()
-            waits = await self._waits_for_session() if self._captured() == seen else None
-            if self._captured() != seen or self._waits_for_sync():
+            waits = None if self._has_delivered(seen) else await self._waits_for_session()
+            if self._has_delivered(seen):
                 break
             # A lock may have been released a moment ago, so the row gets some time from then on.
             polls = 0 if waits or self._written_mebibytes() != written else polls + 1
@@ -149,10 +149,9 @@ class Progress:
                 raise NoProgress(2 * self._seconds)
         self._held_up.end()
 
-    def _waits_for_sync(self) -> bool:
-        """Return whether the capture reads nothing because it syncs the files of DDL, and may still do so."""
-        began = self._capture.sync_began
-        return began is not None and trio.current_time() < began + DISK_SECONDS
+    def _has_delivered(self, seen: tuple[object, ...]) -> bool:
+        """Return whether the capture has got more, or reads nothing because it syncs the files of DDL."""
+        return self._captured() != seen or self._capture.sync_began is not None
 
     async def _waits_for_session(self) -> bool | None:
         """Return whether a session's lock blocks the heartbeat row, or None if the query gets no result."""
@@ -181,9 +180,15 @@ class Progress:
         return await self._connection.query(sql)
 
     async def _watch_disk(self) -> None:
-        """Probe the disk while the server is blocked, since a backup from a dead disk never ends."""
+        """Limit the sync after DDL, and probe the disk while the server is blocked.
+
+        The log gets no write that could show a dead disk meanwhile, and a backup from such a disk never ends.
+        """
         while True:
             await sleep_aligned(self._seconds)
+            began = self._capture.sync_began
+            if began is not None and trio.current_time() >= began + DISK_SECONDS:
+                raise NoProgress(DISK_SECONDS)
             if self._held_up.lasts:
                 with trio.move_on_after(DISK_SECONDS) as limit:
                     await write_unnamed_file(self._database.data_directory)
