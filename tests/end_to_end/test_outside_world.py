@@ -1,16 +1,20 @@
 """No event loop waits for a disk, a name server or its output."""
 
+import os
 import re
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
+import pymysql
 import pytest
 import trio
 
 from tests.end_to_end import outside_world
 from tests.support.cluster import proxy
 from tests.support.cluster.backups import backing_up, planned, wait_uploaded
+from tests.support.cluster.commands import run
+from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.scraping import metrics_text
 from tests.support.forked_nodes import CHECK_SECONDS, ForkedCommand
 from tests.support.waiting import until
@@ -18,6 +22,7 @@ from wolfscale.api.client import Access, ask
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient
 from wolfscale.host.security.certificates import ServerCertificate
+from wolfscale.replication.mariadb import directory_sync, watchdog
 
 pytestmark = pytest.mark.cluster
 
@@ -132,3 +137,33 @@ async def test_loops_through_clone_backup_failover_and_hung_disk_never_block(tmp
     assert any(call.startswith("subprocess.Popen") for call in calls), "the patch has noted nothing"
     blocking = sorted(call for call in calls if not re.match("|".join(ALLOWED), call))
     assert not blocking, "\n".join(blocking)
+
+
+def hang_at_sync_after_ddl(directory):
+    """Patch this process so that its disk begins to hang in that sync, when no write of the log is due."""
+    outside_world.watch(directory)
+    watchdog.DISK_SECONDS = 3.0
+    sync = directory_sync.SchemaSync._sync
+
+    def hang_and_sync(self, since):
+        if (directory / "armed").exists():
+            (directory / "armed").rename(directory / outside_world.DISK_HANGS.format(os.getpid()))
+        sync(self, since)
+
+    directory_sync.SchemaSync._sync = hang_and_sync
+
+
+async def test_leader_whose_disk_hangs_after_an_account_statement_is_replaced(tmp_path):
+    async with planned(3, {}) as cluster:
+        cluster.patch = partial(hang_at_sync_after_ddl, tmp_path)
+        await cluster.start()
+        leader = await cluster.wait_writable()
+        await run(cluster, leader, ["CREATE TABLE t (id SERIAL)"])
+        (tmp_path / "armed").touch()
+        try:
+            with pytest.raises(pymysql.MySQLError, match="1180"):
+                await run(cluster, cluster.followers(leader)[0], ["CREATE USER late"])
+            await execute(partial(cluster.clients.connect, await cluster.wait_successor(leader)))
+        finally:
+            (tmp_path / outside_world.DISK_HANGS.format(cluster.process_id(leader))).unlink(missing_ok=True)
+        await assert_identical(cluster)

@@ -1,4 +1,7 @@
-"""A node's disk is full, or dies: the node says so, nothing is lost, and the cluster goes on without it."""
+"""A node's disk is full, hangs or dies: nothing is lost, and the cluster goes on without the node."""
+
+import subprocess
+from contextlib import suppress
 
 import pymysql
 import pytest
@@ -54,6 +57,29 @@ async def test_nearly_full_disk_costs_no_data(truncated_by):
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         rows = () if truncated_by == "the replica" else ((1,),)
         assert (await cluster.query(number, "SELECT * FROM demo.logs"), disks.clones()) == (rows, [])
+
+
+async def test_leader_is_replaced_although_its_frozen_disk_keeps_mariadb_from_being_killed() -> None:
+    async def write(number: int) -> None:
+        with suppress(pymysql.MySQLError):
+            await _writes_through(disks, number)
+
+    async with disk_cluster() as disks, trio.open_nursery() as nursery:
+        await disks.cluster.on_writable(SCHEMA)
+        async with Workload(disks.cluster, disks.client) as workload:
+            await workload.wait_acknowledged(PROGRESS)
+            # A write of the log would show the fault sooner, so none may be due.
+            await workload.stop()
+            leader, follower = await disks.cluster.wait_writable(), await _follower(disks)
+            await disks.cluster.wait_level()
+            subprocess.run(["fsfreeze", "--freeze", disks.disks[leader].mount_point], check=True)  # noqa: ASYNC221
+            try:
+                nursery.start_soon(write, follower)
+                await disks.cluster.wait_writable(other_than=leader)
+            finally:
+                subprocess.run(["fsfreeze", "--unfreeze", disks.disks[leader].mount_point], check=True)  # noqa: ASYNC221
+            await disks.all_serve()
+            await disks.check(workload)
 
 
 async def _follower(disks: DiskCluster) -> int:

@@ -1,5 +1,7 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
+import math
+
 from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.capture.throttler import REPORT_ENTRIES
@@ -30,6 +32,7 @@ class Condition:
         failed_starts: the number of consecutive failed starts that the data may have caused.
         failed_recoveries: the number of consecutive failed recoveries.
         primary_term: the term in which this MariaDB is primary; None if it is not primary.
+        primary_ended_at: the trio time at which the primary's tasks were cancelled; infinite while they run.
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
         replayed_term: while the barrier is closed, the last term that had a primary before; otherwise None.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
@@ -52,6 +55,7 @@ class Condition:
         self.failure = ""
         self.failed_starts = self.failed_recoveries = 0
         self.primary_term: int | None = None
+        self.primary_ended_at = math.inf
         self.writable_term = 0
         self.replayed_term: int | None = None
         self.ending = False

@@ -23,6 +23,8 @@ log = logs.logger("wolfscale.replication.lifecycle")
 PUBLISH_SECONDS = 1.0
 URGENT_SECONDS = 0.1
 """A member publishes its status this often while no member accepts writes, or sessions wait for followers."""
+FENCE_SECONDS = 2.0
+"""A leader waits only this long for its failed primary to end, since a disk that hangs keeps it from that."""
 
 
 class LeaderChoice:
@@ -88,8 +90,10 @@ class LeaderChoice:
         own = cluster.own
         if self._transfer.is_named:  # an operator may know that the majority is wrong
             own = replace(own, notice=msgspec.structs.replace(own.notice, soundness=Soundness.SOUND))
+        now = trio.current_time()
+        is_primary = condition.primary_term is not None and now < condition.primary_ended_at + FENCE_SECONDS
         return Outlook(
-            now=trio.current_time(),
+            now=now,
             own=own,
             peers=self._versions.able_to_follow(cluster.peers()),
             term=cluster.term,
@@ -98,9 +102,7 @@ class LeaderChoice:
             is_transferring=cluster.is_transferring,
             is_ready=is_ready,
             # During a forced recovery, any other member would have to apply the same DDL first.
-            is_bound=condition.primary_term is not None
-            or condition.applies_doubtful
-            or self._transfer.planned,
+            is_bound=is_primary or condition.applies_doubtful or self._transfer.planned,
         )
 
     async def _wait(self, deadline: float) -> None:

@@ -84,7 +84,7 @@ class PrimaryStep:
         """
         context, condition = self._context, self._condition
         role = PrimaryRole(context, context.cluster.term, condition.note_throttled, condition.publish)
-        condition.events = role.events
+        condition.events, condition.primary_ended_at = role.events, math.inf
         stepped_down = trio.current_time()
         drained: Position | None = None
         try:
@@ -210,8 +210,12 @@ class PrimaryStep:
 
     async def _cancel_at_end_of_term(self, term: int, scope: trio.CancelScope) -> None:
         cluster = self._context.cluster
-        await cluster.changes.wait_until(lambda: not cluster.is_leader or cluster.term != term)
-        scope.cancel()
+        try:
+            await cluster.changes.wait_until(lambda: not cluster.is_leader or cluster.term != term)
+            scope.cancel()
+        finally:
+            # The failure of any task ends this one at once, while others may wait for a disk that hangs.
+            self._condition.primary_ended_at = trio.current_time()
 
     async def _cancel_when_outdated(self, scope: trio.CancelScope) -> None:
         await self._context.binlog_server.changes.wait_until(lambda: self._versions.outdated)
