@@ -1,6 +1,5 @@
 """A node's disk is full, hangs or dies: nothing is lost, and the cluster goes on without the node."""
 
-import subprocess
 from contextlib import suppress
 
 import pymysql
@@ -72,12 +71,9 @@ async def test_leader_is_replaced_although_its_frozen_disk_keeps_mariadb_from_be
             await workload.stop()
             leader, follower = await disks.cluster.wait_writable(), await _follower(disks)
             await disks.cluster.wait_level()
-            subprocess.run(["fsfreeze", "--freeze", disks.disks[leader].mount_point], check=True)  # noqa: ASYNC221
-            try:
+            with disks.disks[leader].frozen():
                 nursery.start_soon(write, follower)
                 await disks.cluster.wait_writable(other_than=leader)
-            finally:
-                subprocess.run(["fsfreeze", "--unfreeze", disks.disks[leader].mount_point], check=True)  # noqa: ASYNC221
             await disks.all_serve()
             await disks.check(workload)
 

@@ -47,6 +47,18 @@ hung_disk = partial(slow_disk, delay="hung disk", harm=Harm.SLOW_DISK | Harm.HUN
 
 
 @asynccontextmanager
+async def frozen_disk(faults: Faults, number: int) -> AsyncIterator[None]:
+    """Let all writes of a node and of its MariaDB hang, which then cannot be killed."""
+    stage, harm = faults.stage, Harm.SLOW_DISK | Harm.HUNG_DISK | Harm.FROZEN | Harm.NO_SERVER
+    with (
+        stage.injecting("a frozen disk", harm, number),
+        _told(stage, f"freeze the disk of node-{number}"),
+        stage.cluster.disks[number].frozen(),
+    ):
+        yield
+
+
+@asynccontextmanager
 async def starved(faults: Faults, number: int) -> AsyncIterator[None]:
     """Let a node and its MariaDB run for about a twentieth of the time."""
     stage = faults.stage

@@ -128,6 +128,9 @@ ROTATING = {
     "switch-over-beside-dump": Single(strike=planned.switched_beside_dump, leads=True, promised_seconds=12),
     "deadly-leaders-read": _deadly(bad_clients.LEADERS_READ),
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 30),
+    "frozen-disk-leader": Single(
+        strike=partial(noticed, sickness.frozen_disk), leads=True, promised_seconds=30
+    ),
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
     # The proxy of 0.7.0 takes such a KILL for the loss of its server, and runs the read again.

@@ -14,6 +14,7 @@ import shutil
 import struct
 import subprocess
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from wolfscale.errors import WolfScaleError
@@ -120,6 +121,15 @@ class LoopDisk:
             fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, struct.pack("I", _WITHOUT_FLUSHING_THE_JOURNAL))
         finally:
             os.close(descriptor)
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Let all writes hang during the block, so that even SIGKILL does not end a writer."""
+        _run("fsfreeze", "--freeze", str(self.mount_point))
+        try:
+            yield
+        finally:
+            _run("fsfreeze", "--unfreeze", str(self.mount_point))
 
     def remount(self) -> None:
         """Have the power back: unmount and mount; nothing may use it."""

@@ -3,7 +3,6 @@
 import os
 import shutil
 import signal
-import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -231,15 +230,8 @@ async def _freeze_under_backup(disk: LoopDisk) -> None:
     ):
         await client.query("FLUSH TABLES WITH READ LOCK")
         await _held_up_by(held_up)
-        _fsfreeze("--freeze", disk)
-        try:
+        with disk.frozen():
             await trio.sleep(TIMEOUT_SECONDS)
-        finally:
-            _fsfreeze("--unfreeze", disk)
-
-
-def _fsfreeze(action: str, disk: LoopDisk) -> None:
-    subprocess.run(["fsfreeze", action, disk.mount_point], check=True)
 
 
 async def _stop_watched_primary(*, locked: bool) -> None:
