@@ -42,7 +42,10 @@ class CallStream[MessageT]:
         """Send the messages of all tasks, until the stream is broken or closed."""
         with self._taken, contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             async for frame in self._taken:
-                await self.stream.send_all(frame)
+                # A write takes two turns of the event loop, and a busy worker has only a few in a second.
+                waiting = self._taken.statistics().tasks_waiting_send
+                others = [self._taken.receive_nowait() for _ in range(waiting)]
+                await self.stream.send_all(b"".join([frame, *others]))
 
     async def send(self, message: msgspec.Struct) -> None:
         """Wait until the sending task takes a message. If the wait is cancelled, none of the message is sent.
