@@ -213,7 +213,10 @@ class SharedLink:
     # Receiving
 
     def _receive(self) -> None:
-        for _ in range(RECORDS):
+        # A read returns one TLS record, which is often one response. A busy worker comes here only a few
+        # times a second, so all sessions would queue in the socket if it stopped after a short one.
+        left = RECORDS * RECORD_BYTES
+        while left > 0 and not self.ended.is_set():
             try:
                 data = self._socket.recv(RECORD_BYTES)
             except NOT_NOW:
@@ -223,8 +226,7 @@ class SharedLink:
             if not (data and self._take(self._beginning + data)):
                 self.close()
                 return
-            if len(data) < RECORD_BYTES:
-                return
+            left -= len(data)
 
     def _take(self, data: bytes) -> bool:
         """Dispatch received frames to their channels, and return False if a frame is invalid."""
